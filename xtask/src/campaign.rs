@@ -10,7 +10,7 @@ use crate::loadtest::{DASHBOARDS, FLASK, Forwarded, STORES, VARVE, WEED, WRITER,
 use crate::machine::{self, PEERS, SCRAPED};
 use crate::process::succeed;
 use crate::simulate::Simulate;
-use crate::suite::measurements::Operator;
+use crate::suite::measurements::{Migration, Operator};
 use crate::{decoders, servers, test_program, tiers};
 
 const K6_SCRIPT: &str = "loadtest/k6/run";
@@ -43,6 +43,8 @@ pub(crate) enum Campaign {
     Scrape(Forwarded),
     /// Compare targets and rules with those of the Prometheus Operator.
     Operator(Operator),
+    /// Follow the guide for migrating from kube-prometheus-stack.
+    Migration(Migration),
     /// Compare Grafana's queries over an archived year with Prometheus.
     Year(Forwarded),
     /// Compare the shipped dashboards over two downsampled years with Prometheus.
@@ -88,6 +90,7 @@ impl Campaign {
             Self::HaPairs => return ha_pairs(cargo),
             Self::Retention => return tiers::retention(cargo),
             Self::Operator(operator) => return operator.run(cargo),
+            Self::Migration(migration) => return migration.run(cargo),
             Self::Promqltest(Forwarded { args }) => return promqltest(cargo, &args),
             Self::Tiers { queries } => return tiers::fuzz(cargo, queries),
             Self::Decoders { seconds, targets } => return decoders::fuzz(cargo, seconds, &targets),

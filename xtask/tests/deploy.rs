@@ -45,6 +45,24 @@ fn helm(arguments: &[&str], values: &str) -> String {
     )
 }
 
+/// A chart that has Varve's as the optional dependency `metrics`.
+fn parent_chart() -> tempfile::TempDir {
+    let parent = tempfile::tempdir().unwrap();
+    let charts = parent.path().join("charts");
+    fs::create_dir(&charts).unwrap();
+    succeed(Command::new("cp").args(["-RL", CHART]).arg(&charts));
+    let chart = "{apiVersion: v2, name: parent, version: 1.0.0,
+        dependencies: [{name: varve, version: '*', alias: metrics, condition: metrics.enabled}]}";
+    fs::write(parent.path().join("Chart.yaml"), chart).unwrap();
+    parent
+}
+
+/// The code blocks of one language in the guide for migrating from kube-prometheus-stack.
+fn migration_guide(language: &str) -> Vec<String> {
+    let guide = fs::read_to_string("../docs/operations/kube_prometheus_stack.md").unwrap();
+    guide.split("```").filter_map(|it| it.strip_prefix(language)).map(str::to_owned).collect()
+}
+
 fn yaml(text: &str) -> Value {
     serde_saphyr::from_str(text).unwrap()
 }

@@ -39,6 +39,7 @@ const OTHER_SUITES: &[(&str, &str)] = &[
     ("needs the shipped build", "xtask/tests/up.rs"),
     ("needs Kubernetes", "xtask/tests/deploy/kubernetes"),
     ("needs the Prometheus Operator", "xtask/tests/deploy/measurements"),
+    ("needs kube-prometheus-stack", "xtask/tests/deploy/measurements"),
 ];
 
 pub(super) fn check(files: &[TextFile]) -> Vec<String> {

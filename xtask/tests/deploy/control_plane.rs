@@ -13,7 +13,7 @@ use testkit::process::Process;
 use testkit::wait::eventually;
 
 use crate::network::HOST;
-use crate::{list, yaml};
+use crate::{list, text, yaml};
 
 /// The issuer of service account tokens, as kubeadm names it.
 pub(crate) const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
@@ -148,6 +148,29 @@ impl Api {
     #[track_caller]
     pub(crate) fn create(&self, path: &str, object: &str) -> Value {
         self.send("POST", path, &yaml(object))
+    }
+
+    /// Applies a manifest on the server's side, by default in the namespace `monitoring`. Returns the object's path.
+    #[track_caller]
+    pub(crate) fn apply(&self, object: &Value) -> String {
+        let version = text(&object["apiVersion"]);
+        let group = format!("/{}/{version}", if version == "v1" { "api" } else { "apis" });
+        let kinds = self.get(&group);
+        let kind =
+            list(&kinds["resources"]).iter().find(|it| it["kind"] == object["kind"]).unwrap();
+        let namespace = object["metadata"]["namespace"].as_str().unwrap_or("monitoring");
+        let scope = if kind["namespaced"] == true {
+            format!("{group}/namespaces/{namespace}")
+        } else {
+            group
+        };
+        let path = format!("{scope}/{}/{}", text(&kind["name"]), text(&object["metadata"]["name"]));
+        let header = "Content-Type: application/apply-patch+yaml";
+        let arguments =
+            ["--request", "PATCH", "--header", header, "--data-binary", &object.to_string()];
+        // A pod is refused until its namespace has a service account.
+        eventually(&path, || self.curl(&arguments, &[&format!("{path}?fieldManager=test")]));
+        path
     }
 
     #[track_caller]

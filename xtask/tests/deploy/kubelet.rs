@@ -104,7 +104,8 @@ impl Objects {
             "/api/v1/pods",
             "/apis/discovery.k8s.io/v1/endpointslices",
             "/api/v1/persistentvolumeclaims",
-            "/api/v1/configmaps",
+            // Dashboards are large, and no pod mounts them.
+            "/api/v1/configmaps?labelSelector=!grafana_dashboard",
             "/api/v1/secrets?fieldSelector=type!=helm.sh/release.v1",
         ];
         let responses = api.curl(&[], &paths)?;

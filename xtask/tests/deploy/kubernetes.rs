@@ -3,9 +3,11 @@
 #[path = "kubernetes/backup.rs"]
 mod backup;
 #[path = "kubernetes/cluster.rs"]
-mod cluster;
+pub(crate) mod cluster;
 #[path = "kubernetes/jwt.rs"]
 mod jwt;
+#[path = "kubernetes/parent.rs"]
+mod parent;
 #[path = "kubernetes/resources.rs"]
 mod resources;
 #[path = "kubernetes/rollout.rs"]

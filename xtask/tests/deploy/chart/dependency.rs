@@ -1,28 +1,17 @@
 //! The chart as a dependency of another chart.
 
-use std::fs;
 use std::process::Command;
 
 use testkit::command::succeed;
 use testkit::installed::installed;
 
 use super::Release;
-use crate::CHART;
-
-const PARENT: &str = "apiVersion: v2
-name: parent
-version: 1.0.0
-dependencies: [{name: varve, version: '*', alias: metrics, condition: metrics.enabled}]
-";
+use crate::parent_chart;
 
 #[test]
 #[ignore = "needs helm"]
 fn a_parent_chart_can_enable_it_under_an_alias() {
-    let parent = tempfile::tempdir().unwrap();
-    let charts = parent.path().join("charts");
-    fs::create_dir(&charts).unwrap();
-    succeed(Command::new("cp").args(["-RL", CHART]).arg(&charts));
-    fs::write(parent.path().join("Chart.yaml"), PARENT).unwrap();
+    let parent = parent_chart();
     let render = |values: &str| {
         let mut helm = Command::new(installed("VARVE_HELM"));
         helm.args(["template", "varve"]).arg(parent.path());

@@ -1,17 +1,9 @@
 //! The values in the guide for migrating from kube-prometheus-stack.
 
-use std::fs;
-
 use serde_json::{Value, json};
 
 use super::Release;
-use crate::{list, text, yaml};
-
-/// The guide's YAML blocks: Varve's values, and then the stack's.
-fn guide_values() -> Vec<String> {
-    let guide = fs::read_to_string("../docs/operations/kube_prometheus_stack.md").unwrap();
-    guide.split("```").filter_map(|it| it.strip_prefix("yaml\n")).map(str::to_owned).collect()
-}
+use crate::{list, migration_guide, text, yaml};
 
 fn rules(release: &Release, file: &str) -> Vec<Value> {
     let file = yaml(text(&release.object("ConfigMap", "varve-rules")["data"][file]));
@@ -26,19 +18,19 @@ fn kubelet_jobs(release: &Release) -> Vec<Value> {
 #[test]
 #[ignore = "needs helm"]
 fn the_guide_keeps_the_general_rules_of_the_stack_and_the_alerts_about_varve() {
-    let values = guide_values();
+    let values = migration_guide("yaml");
     let release = Release::render(&values[0]);
     let mut expected = rules(&Release::render(""), "varve.yml");
     expected.retain(|rule| rule["alert"] != "Watchdog");
     assert_eq!(rules(&release, "varve.yml"), expected);
     assert!(rules(&release, "targets.yml").is_empty());
-    assert_eq!(yaml(&values[1])["defaultRules"]["disabled"], Value::Null);
+    assert_eq!(yaml(&values[2])["defaultRules"]["disabled"], Value::Null);
 }
 
 #[test]
 #[ignore = "needs helm"]
 fn the_guide_reads_all_objects_and_ignores_annotations() {
-    let release = Release::render(&guide_values()[0]);
+    let release = Release::render(&migration_guide("yaml")[0]);
     let config = yaml(release.prometheus_yml());
     assert_eq!(config["scrape_configs"], json!([release.job("varve")]));
     assert_eq!(config["kubernetes_resources"]["scrape_config_objects"], true);
@@ -50,7 +42,7 @@ fn the_guide_reads_all_objects_and_ignores_annotations() {
 #[test]
 #[ignore = "needs helm"]
 fn the_guide_continues_the_series_of_the_kubelets() {
-    let jobs = kubelet_jobs(&Release::render(&guide_values()[0]));
+    let jobs = kubelet_jobs(&Release::render(&migration_guide("yaml")[0]));
     for (label, value) in [
         ("namespace", "kube-system"),
         ("service", "stack-kube-prometheus-stac-kubelet"),

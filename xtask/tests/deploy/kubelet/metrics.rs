@@ -18,7 +18,8 @@ use crate::text;
 
 const KUBELET: &str = "kubelet_running_pods 7\n";
 const CADVISOR: &str = "container_memory_working_set_bytes\
-    {container=\"app\",id=\"/kubepods/a\",image=\"app\",namespace=\"shop\",pod=\"app-0\"} 1024\n";
+    {container=\"app\",id=\"/kubepods/a\",image=\"app\",namespace=\"shop\",pod=\"app-0\"} 1024\n\
+    container_memory_working_set_bytes{id=\"/kubepods\"} 1024\n";
 const PROBES: &str = "prober_probe_total{result=\"successful\"} 1\n";
 
 /// Serves until the test ends.

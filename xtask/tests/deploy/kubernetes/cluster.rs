@@ -32,8 +32,8 @@ pub(super) const SMALL: &str =
 const SERIES_PER_BATCH: usize = 200;
 const LOG_TAIL_LINES: usize = 15;
 
-pub(super) struct Cluster {
-    pub(super) api: Api,
+pub(crate) struct Cluster {
+    pub(crate) api: Api,
     pub(super) kubelet: Kubelet,
     pub(super) plane: ControlPlane,
     /// The release that all methods refer to. It must contain `varve`, to be the prefix of its objects' names.
@@ -42,7 +42,7 @@ pub(super) struct Cluster {
 }
 
 /// Runs the calling test with a new cluster, in which nothing is installed.
-pub(super) fn with_cluster(test: impl FnOnce(&mut Cluster)) {
+pub(crate) fn with_cluster(test: impl FnOnce(&mut Cluster)) {
     isolated(|directory| {
         let plane = ControlPlane::start(directory);
         let (api, kubelet) = (plane.api.clone(), Kubelet::start(&plane.api));
@@ -53,11 +53,11 @@ pub(super) fn with_cluster(test: impl FnOnce(&mut Cluster)) {
 impl Cluster {
     /// Installs or upgrades the chart. Later values override earlier ones.
     #[track_caller]
-    pub(super) fn deploy(&self, values: &[&str]) {
+    pub(crate) fn deploy(&self, values: &[&str]) {
         self.upgrade(CHART, &[], values).expect("Helm succeeds");
     }
 
-    pub(super) fn upgrade(
+    pub(crate) fn upgrade(
         &self,
         chart: &str,
         flags: &[&str],
@@ -153,7 +153,7 @@ impl Cluster {
     }
 
     /// The UID and data of each Secret, except Helm's own.
-    pub(super) fn secrets(&self) -> BTreeMap<String, Value> {
+    pub(crate) fn secrets(&self) -> BTreeMap<String, Value> {
         let secrets = self.api.items(&format!("{SECRETS}?fieldSelector=type=Opaque"));
         let entry = |it: &Value| {
             (
@@ -166,7 +166,7 @@ impl Cluster {
 
     /// Waits until the Service of a component has a ready pod, and returns the URL of that.
     #[track_caller]
-    pub(super) fn url(&self, component: &str) -> String {
+    pub(crate) fn url(&self, component: &str) -> String {
         let service = format!("{}-{component}", self.release);
         let path = format!(
             "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=kubernetes.io/service-name={service}"
@@ -262,7 +262,7 @@ impl Drop for Cluster {
 }
 
 /// The data of a response of Varve's API.
-pub(super) fn data(url: &str, path: &str, params: &[(&str, &str)]) -> Result<Value, String> {
+pub(crate) fn data(url: &str, path: &str, params: &[(&str, &str)]) -> Result<Value, String> {
     QueryClient::new(url).data(path, params).map_err(|it| format!("{it:#}"))
 }
 
