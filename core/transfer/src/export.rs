@@ -9,12 +9,13 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use model::chunk::prometheus::encode_series;
+use model::failure::FailureCause;
 use model::{Day, Matcher, TimeRange, TimestampMs};
 use remote_read::RemoteSeries;
 use tsdb::{TsdbWriter, Ulid};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::api::ApiClient;
+use crate::api::{ApiClient, ApiError};
 use crate::fetch::fetch;
 use crate::remote_read::thinned::{archived_spans, thinned_days};
 use crate::remote_read::{EXPORT_PATH, read_varve_at};
@@ -27,6 +28,8 @@ pub struct ExportPlan {
     selectors: Vec<Vec<Matcher>>,
     range: TimeRange,
     downsampled_until: Option<Day>,
+    /// For a login with matchers, the server's refusal of the timeline, which names the login.
+    restriction: Option<String>,
 }
 
 /// What was exported, of one day or of all.
@@ -54,13 +57,19 @@ impl ExportPlan {
         selectors: Vec<Vec<Matcher>>,
         mut range: TimeRange,
     ) -> Result<Self, InputError> {
-        let archived = archived_spans(&varve)?.into_iter().flatten();
-        let archived_ms = archived.map(|span| span.start * 1000).min().unwrap_or(range.end_ms);
+        let (archived, restriction) = match archived_spans(&varve) {
+            Err(ApiError::Rejected(it)) if it.has_cause(FailureCause::RestrictedLogin) => {
+                (vec![], Some(it.message()))
+            }
+            spans => (spans?, None),
+        };
+        let archived_ms =
+            archived.iter().map(|span| span.start * 1000).min().unwrap_or(range.end_ms);
         range.start_ms = range.start_ms.max(0);
         let first =
             first_day(&varve, TimeRange::new(range.start_ms, archived_ms.min(range.end_ms)))?;
         range.start_ms = range.start_ms.max(bounds(first).start_ms);
-        let mut plan = Self { varve, selectors, range, downsampled_until: None };
+        let mut plan = Self { varve, selectors, range, downsampled_until: None, restriction };
         let days: Vec<Day> = plan.days().collect();
         plan.downsampled_until = thinned_days(&plan.varve, &days, &plan.selectors)?.pop_last();
         Ok(plan)
@@ -77,6 +86,12 @@ impl ExportPlan {
         self.downsampled_until
     }
 
+    /// Whether the login may read only some series.
+    #[must_use]
+    pub const fn is_restricted(&self) -> bool {
+        self.restriction.is_some()
+    }
+
     /// Writes a day as a block in `directory`, unless it exists or has no samples.
     ///
     /// # Errors
@@ -87,7 +102,9 @@ impl ExportPlan {
             self.selectors.iter().map(|it| it.iter().map(Matcher::to_string).collect()).collect();
         let tenant = self.varve.headers.get("x-scope-orgid").and_then(|it| it.to_str().ok());
         let request = serde_json::json!([self.varve.shown(""), tenant, selectors, range.start_ms]);
-        let ulid = Ulid::new(range.end_ms, xxh3_128(request.to_string().as_bytes()));
+        // Each restricted login has its own blocks. Unrestricted exports keep the ULIDs of earlier versions.
+        let identity = format!("{request}{}", self.restriction.as_deref().unwrap_or_default());
+        let ulid = Ulid::new(range.end_ms, xxh3_128(identity.as_bytes()));
         if directory.join(ulid.to_string()).join("meta.json").exists() {
             return Ok(ExportCounts { existing_blocks: 1, ..ExportCounts::default() });
         }

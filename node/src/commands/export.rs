@@ -63,6 +63,11 @@ impl Export {
         let (Self::Blocks { selection, .. } | Self::Openmetrics { selection, .. }) = &self;
         let runtime = runtime()?;
         let plan = selection.plan(runtime.handle())?;
+        if plan.is_restricted() {
+            report(
+                "warning: the login has matchers, so only the series that it may read are exported",
+            );
+        }
         if let Some(day) = plan.downsampled_until() {
             report(&format!(
                 "warning: days up to {day} are downsampled. Each rollup is exported as a few samples with its minimum, its \
@@ -82,7 +87,14 @@ impl Export {
                 .with_context(|| format!("failed to export to {}", file.display())),
         };
         match exported {
-            Ok(counts) => report(&summary(counts)),
+            Ok(counts) => {
+                if plan.is_restricted() && counts.existing_blocks > 0 {
+                    report(
+                        "warning: if the login's matchers have changed since the earlier run, use a new directory",
+                    );
+                }
+                report(&summary(counts));
+            }
             // The reader, such as `head`, has seen enough.
             Err(error) if is_closed_pipe(&error) => {}
             Err(error) => return Err(error),

@@ -52,16 +52,30 @@ fn an_export_warns_of_series_that_a_retention_override_does_not_keep() {
 
 #[test]
 #[ignore = "slow"]
-fn a_login_with_matchers_exports_archived_days() {
+fn a_login_with_matchers_exports_archived_days_and_resumes_only_its_own_blocks() {
     let folder = tempfile::tempdir().unwrap();
     let (mut node, start_ms) = with_old_day(folder.path());
     let logins = folder.path().join("logins.yml");
     let client = folder.path().join("client.yml");
     fs::write(&logins, RESTRICTED_LOGIN).unwrap();
     fs::write(&client, "authorization: {credentials: abroad}").unwrap();
+    let blocks = text(&folder.path().join("blocks"));
+    let end = seconds(start_ms + DAY_MS);
+    let url = node.url();
+    let export = |flags: &[&str]| {
+        let command = ["export", "blocks", &blocks, "--end", &end, "--url", &url];
+        let (code, output) = run(&[&command[..], flags].concat());
+        assert_eq!(code, Some(0), "{output}");
+        ["login has matchers", "new blocks", "from an earlier run"].map(|it| output.contains(it))
+    };
+    assert_eq!(export(&[]), [false, true, false]);
     node.stop();
     let node = node.with_variable("VARVE_WEB_LOGINS_FILE", &text(&logins)).started();
-    assert_exports(&node, start_ms, &["--http.config.file", &text(&client)]);
+    let client = text(&client);
+    let flags = ["--http.config.file", client.as_str()];
+    assert_exports(&node, start_ms, &flags);
+    assert_eq!(export(&flags), [true, true, false]);
+    assert_eq!(export(&flags), [true, false, true]);
 }
 
 #[test]
@@ -82,6 +96,9 @@ fn sums_counts_and_subqueries_of_downsampled_gauges_name_the_exact_alternative()
         ("rate(other[5m]) / sum(other) / count(other)", Some(TOTAL)),
         ("sum(last_over_time(other[1m]))", Some(TOTAL)),
         ("count_over_time((other == 1)[1h:1m])", Some(SUBQUERY)),
+        ("count(count_over_time(other[1m]))", Some(TOTAL)),
+        ("count(sum by (job) (rate(other[2m])) >= 0)", Some(TOTAL)),
+        ("count(rate(other[1h]))", None),
         ("max(other)", None),
         ("other + sum(slo:up)", None),
         ("sum(sum_over_time(other[1m]))", None),

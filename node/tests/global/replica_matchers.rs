@@ -60,3 +60,32 @@ fn a_source_without_the_selected_replica_label_causes_an_info() {
         assert_eq!(names_the_label(&response), has_info, "{query}: {}", response.text);
     }
 }
+
+#[test]
+fn conventional_and_configured_replica_labels_cause_an_info_in_queries_and_lists() {
+    let source = Server::varve("");
+    let now_ms = this_second_ms();
+    source.write(&["up", "stored replica=b"].map(|labels| format!("__name__={labels} 1@{now_ms}")));
+    let url = source.url();
+    let global = Server::varve(&format!(
+        "query: {{replica_labels: [copy], sources: [{{name: s, type: query_api, urls: ['{url}']}}]}}"
+    ));
+    for (selector, has_info) in [
+        ("up{replica='b'}", true),
+        ("up{replica!=''}", true),
+        ("up{prometheus_replica='b'}", true),
+        ("up{copy='b'}", true),
+        ("up", false),
+        ("up{job='x'}", false),
+        ("up{job='x',replica=~'.*'}", false),
+        ("stored{replica='b'}", false),
+    ] {
+        let lists = ["series", "labels", "label/__name__/values"]
+            .map(|path| global.get(&format!("/api/v1/{path}"), &[("match[]", selector)]));
+        let count = global.query(&format!("count({selector})"), now_ms);
+        for response in lists.iter().chain([&count]) {
+            let found = response.json["infos"].to_string().contains("did not return the label");
+            assert_eq!((response.status, found), (200, has_info), "{selector}: {}", response.text);
+        }
+    }
+}

@@ -300,6 +300,11 @@ fn the_check_of_a_gitops_tree_finds_every_object_and_names_the_unchecked_files()
     check("", 0, "ScrapeConfig default/a is valid");
     check("", 0, "probe.yaml: not checked: a Helm template");
     check("", 0, "patch.yaml: not checked: a Kustomize patch");
+    let [empty, linked, base] =
+        ["chart", "linked", "../base"].map(|name| root.join(name).display().to_string());
+    let (code, output) = run(&["check", "manifests", &empty, &linked, &base]);
+    assert_eq!((code, output.matches("found no").count()), (Some(0), 1), "{output}");
+    assert!(output.contains("chart: found no ServiceMonitor"), "{output}");
 
     for rest in
         ["spec: {groups: [{name: g, rules: [{alert: A, expr: up ==}]}]}", "specs: {}", "a: ["]

@@ -19,6 +19,7 @@ mod failures;
 pub(crate) mod inventory;
 pub(crate) mod lists;
 mod member;
+mod missing_labels;
 pub(crate) mod origins;
 mod readers;
 mod stores;

@@ -217,6 +217,8 @@ fn notes_and_manifests_warn_about_exactly_the_keys_that_are_ignored() {
         notes.lines().filter_map(|it| it.strip_prefix("WARNING: ")?.split(' ').next()).collect();
     assert_eq!(keys, ["discovery.clusterwide", "image.digest", "ingress.hosts", "querier.storage"]);
     assert_eq!(Release::render(values).ignored_keys(), keys);
+    let release = Release::render("kubernetesResources: {scrapeConfigObjects: true}");
+    assert_eq!(release.ignored_keys(), ["kubernetesResources.scrapeConfigObjects"]);
 }
 
 #[test]

@@ -8,7 +8,8 @@ use crate::ast::{AggregateOp, Expr, ExprKind, MatchCardinality, Span};
 
 const TOTAL: &str = "sums and counts of intermittent gauges can be many times too high on downsampled days, because a series \
                      appears to be present throughout each rollup; sum(sum_over_time(x[1d])), sum(count_over_time(x[1d])) and \
-                     avg_over_time(x[1d]) are exact for ranges of whole rollups, such as UTC days";
+                     avg_over_time(x[1d]) are exact for ranges of whole rollups, such as UTC days; divide the first two by \
+                     the number of scrapes in the range";
 
 const SUBQUERY: &str = "subqueries of intermittent or changing gauges can be far too high or too low on downsampled days, \
                         because one value stands for each rollup; without a subquery, sum_over_time(x[1d]), \
@@ -61,7 +62,7 @@ pub(super) fn infos(expr: &Expr, reads: &[ApproximateRead]) -> Vec<Annotation> {
         return vec![];
     }
     let mut gauges = vec![];
-    collect(expr, None, &mut gauges);
+    collect(expr, None, false, &mut gauges);
     gauges.retain(|gauge| reads.iter().any(|read| read.affects(gauge)));
     let first = |text: &'static str| {
         let gauge = gauges.iter().find(|gauge| gauge.info == Some(text))?;
@@ -70,36 +71,43 @@ pub(super) fn infos(expr: &Expr, reads: &[ApproximateRead]) -> Vec<Annotation> {
     [TOTAL, SUBQUERY].into_iter().filter_map(first).collect()
 }
 
-fn collect(expr: &Expr, info: Option<&'static str>, gauges: &mut Vec<Gauge>) {
+/// `is_counted` is whether the series of `expr` are counted, in which case scaling their values does not correct the result.
+fn collect(expr: &Expr, info: Option<&'static str>, is_counted: bool, gauges: &mut Vec<Gauge>) {
     match &expr.kind {
         ExprKind::Number { .. } | ExprKind::String(_) | ExprKind::Bytes(_) => {}
         ExprKind::Vector(_) | ExprKind::Matrix { .. } => {
             gauges.push(Gauge { span: expr.span, is_range: is_range(expr), info });
         }
-        ExprKind::Paren(inner) | ExprKind::Unary { inner, .. } => collect(inner, info, gauges),
+        ExprKind::Paren(inner) | ExprKind::Unary { inner, .. } => {
+            collect(inner, info, is_counted, gauges);
+        }
         ExprKind::Binary(binary) => {
             // The "one" side of a join is usually an info metric, which only adds labels.
             let unless = |cardinality| info.filter(|_| binary.matching.cardinality != cardinality);
-            collect(&binary.left, unless(MatchCardinality::OneToMany), gauges);
-            collect(&binary.right, unless(MatchCardinality::ManyToOne), gauges);
+            collect(&binary.left, unless(MatchCardinality::OneToMany), is_counted, gauges);
+            collect(&binary.right, unless(MatchCardinality::ManyToOne), is_counted, gauges);
         }
         ExprKind::Aggregate(aggregate) => {
             if let Some(param) = &aggregate.param {
-                collect(param, None, gauges);
+                collect(param, None, false, gauges);
             }
-            let is_total = matches!(
-                aggregate.op,
-                AggregateOp::Sum | AggregateOp::Count | AggregateOp::CountValues
+            let is_count = matches!(aggregate.op, AggregateOp::Count | AggregateOp::CountValues);
+            let is_total = is_count || matches!(aggregate.op, AggregateOp::Sum);
+            let is_counted = is_counted || is_count;
+            collect(
+                &aggregate.inner,
+                if is_total { Some(TOTAL) } else { info },
+                is_counted,
+                gauges,
             );
-            collect(&aggregate.inner, if is_total { Some(TOTAL) } else { info }, gauges);
         }
         ExprKind::Call { function, args } => {
-            let is_unscaled = UNSCALED.contains(&function.name);
+            let is_unscaled = is_counted || UNSCALED.contains(&function.name);
             for arg in args.iter().filter(|arg| is_unscaled || !is_range(arg)) {
-                collect(arg, info, gauges);
+                collect(arg, info, is_counted, gauges);
             }
         }
-        ExprKind::Subquery(subquery) => collect(&subquery.inner, Some(SUBQUERY), gauges),
+        ExprKind::Subquery(subquery) => collect(&subquery.inner, Some(SUBQUERY), false, gauges),
     }
 }
 

@@ -54,22 +54,20 @@ pub(crate) fn thinned_days(
     Ok(thinned)
 }
 
-/// The spans of all tiers of the archive. `None` for a login with matchers, which may read samples but not the timeline.
-pub(crate) fn archived_spans(varve: &ApiClient) -> Result<Option<Vec<ArchivedSpan>>, ApiError> {
-    let timeline: Timeline = match fetch(varve, "/api/v1/status/archive/timeline", &[]) {
-        Err(ApiError::Rejected(it)) if it.has_cause(FailureCause::RestrictedLogin) => {
-            return Ok(None);
-        }
-        response => response?.data()?,
-    };
-    Ok(Some(timeline.tiers.into_iter().flat_map(|tier| tier.spans).collect()))
+/// The spans of all tiers of the archive.
+pub(crate) fn archived_spans(varve: &ApiClient) -> Result<Vec<ArchivedSpan>, ApiError> {
+    let timeline: Timeline = fetch(varve, "/api/v1/status/archive/timeline", &[])?.data()?;
+    Ok(timeline.tiers.into_iter().flat_map(|tier| tier.spans).collect())
 }
 
 /// Those of `days` that `varve` may have in its archive.
 fn archived_days(varve: &ApiClient, days: &[Day]) -> Vec<Day> {
     let spans = match archived_spans(varve) {
-        Ok(Some(spans)) => spans,
-        Ok(None) => return days.to_vec(),
+        Ok(spans) => spans,
+        // A login with matchers may read samples, but not the timeline.
+        Err(ApiError::Rejected(it)) if it.has_cause(FailureCause::RestrictedLogin) => {
+            return days.to_vec();
+        }
         // Other servers do not have this route.
         Err(_) => return vec![],
     };

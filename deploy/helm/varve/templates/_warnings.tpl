@@ -31,6 +31,9 @@ WARNING: {{ . }}.serviceAccountAnnotations is ignored. Annotate the existing acc
 {{- end }}
 {{- end }}
 {{- end }}
+{{- if and (.Values.kubernetesResources).scrapeConfigObjects (not (.Values.kubernetesResources).enabled) }}
+WARNING: kubernetesResources.scrapeConfigObjects is ignored. It needs kubernetesResources.enabled.
+{{- end }}
 {{- if include "varve.isFalse" .Values.enabled }}
 WARNING: enabled is ignored. It takes effect only as the condition of a dependency in a parent chart.
 {{- end }}

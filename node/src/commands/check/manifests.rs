@@ -23,6 +23,8 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 /// The files of a directory that are read, as by `kubectl apply`.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
+const NO_OBJECTS: &str =
+    "found no ServiceMonitor, PodMonitor, Probe, ScrapeConfig or PrometheusRule";
 const WITHOUT_KIND: &str = "not a Kubernetes manifest, because it has no kind; for other files, use varve check \
     rules or varve check config";
 const HELM_TEMPLATE: &str = "a Helm template; use helm template CHART | varve check manifests -";
@@ -64,6 +66,7 @@ impl ManifestCheck {
         let patches: BTreeSet<PathBuf> =
             files.iter().filter_map(|(path, _)| unrendered::patches(path)).flatten().collect();
         let mut summary = Summary::default();
+        let mut with_objects = BTreeSet::<PathBuf>::new();
         for (path, found) in files {
             let name = if path == Path::new("-") {
                 "standard input".into()
@@ -85,11 +88,32 @@ impl ManifestCheck {
                 print_unchecked(&name, KUSTOMIZE_PATCH)?;
             } else {
                 for finding in check_manifests(&text, &file, &self.namespace) {
+                    let is_object = matches!(
+                        finding,
+                        ManifestFinding::Valid { .. } | ManifestFinding::Invalid(_)
+                    );
+                    with_objects.extend(is_object.then(|| canonical.clone()));
                     summary.add(&name, self.check_rules(finding, &file), is_named)?;
                 }
             }
         }
+        if !with_objects.is_empty() {
+            self.print_empty_directories(&with_objects)?;
+        }
         summary.finish(self.files.iter().any(|path| path.is_dir()))
+    }
+
+    /// Names the directories on the command line that contain none of the canonical paths `with_objects`.
+    fn print_empty_directories(&self, with_objects: &BTreeSet<PathBuf>) -> anyhow::Result<()> {
+        for directory in self.files.iter().filter(|path| path.is_dir()) {
+            // Each is searched separately, because directories can share files.
+            let files = find_files(std::slice::from_ref(directory), &EXTENSIONS);
+            let mut paths = files.iter().filter_map(|(path, _)| path.canonicalize().ok());
+            if !paths.any(|path| with_objects.contains(&path)) {
+                print(&printable(&format!("{}: {NO_OBJECTS}", directory.display())))?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes a PrometheusRule invalid if a ruler would not store it.
@@ -143,10 +167,9 @@ impl Summary {
             bail!(self.errors.join("\n"));
         }
         if self.valid_count == 0 {
-            let text = "found no ServiceMonitor, PodMonitor, Probe, ScrapeConfig or PrometheusRule";
             // A commit hook passes every changed manifest, and many charts have no monitor.
-            ensure!(has_other_kinds && !has_directory, "{text}");
-            print(text)?;
+            ensure!(has_other_kinds && !has_directory, "{NO_OBJECTS}");
+            print(NO_OBJECTS)?;
         }
         Ok(())
     }

@@ -84,6 +84,14 @@ impl GlobalIndex<'_> {
                 view.inform_of_missing_label(source, name);
             }
         }
+        // A list with entries cannot show that a replica label is missing, because deduplication removes it.
+        if found_no_series(&query.subject, &lists) {
+            for matchers in &query.request.matcher_sets {
+                for name in view.selected_replica_labels(member, matchers) {
+                    view.inform_of_missing_label(source, name);
+                }
+            }
+        }
         Ok(lists)
     }
 
@@ -147,6 +155,13 @@ impl GlobalIndex<'_> {
             account: self.account.clone(),
         }
     }
+}
+
+/// Whether a source has responded, and only with empty lists of series, label names or label values.
+fn found_no_series(subject: &IndexQueryKind, lists: &[ChargedList]) -> bool {
+    !matches!(subject, IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars)
+        && !lists.is_empty()
+        && lists.iter().all(|it| it.answer.series.is_empty() && it.answer.texts.is_empty())
 }
 
 /// `query` with the matchers and the time range for `member`; `None` if its list is known to be empty.

@@ -16,8 +16,8 @@ use sources::{
     SourceType,
 };
 
-use super::Member;
 use super::origins::{GlobalFragment, SeriesOrigin, spawn};
+use super::{Member, SourceView};
 use crate::federation::external_labels::ExternalLabels;
 use crate::federation::merged::{
     EndpointSamples, FragmentReader, InputReader, LocalReader, MergeInput, SampleReader,
@@ -134,7 +134,7 @@ impl SampleReader for MemberReader<'_> {
             view.distrust_advertised();
             return Ok(vec![]);
         }
-        if let Some(name) = missing_label(source, member, matchers, &responses) {
+        if let Some(name) = missing_label(view, member, matchers, &responses) {
             view.inform_of_missing_label(source, name);
         }
         for response in &mut responses {
@@ -146,7 +146,7 @@ impl SampleReader for MemberReader<'_> {
 
 /// A label that `matchers` use, if the server has removed it, or if it is a replica label that no returned series has.
 fn missing_label<'a>(
-    source: &Source,
+    view: &SourceView,
     member: &Member,
     matchers: &'a [Matcher],
     responses: &'a [EndpointSamples],
@@ -155,11 +155,8 @@ fn missing_label<'a>(
     if removed.is_some() || responses.is_empty() {
         return removed;
     }
-    // Deduplication itself selects series by whether they have the label.
-    let selecting = matchers.iter().filter(|it| !matches!(it.value(), "" | ".*"));
-    selecting.map(Matcher::name).find(|name| {
-        source.replica_labels.iter().chain(&member.replica_labels).any(|it| it == name)
-            && responses.iter().flat_map(|it| &it.labels).all(|labels| labels.get(name).is_none())
+    view.selected_replica_labels(member, matchers).into_iter().find(|name| {
+        responses.iter().flat_map(|it| &it.labels).all(|labels| labels.get(name).is_none())
     })
 }
 
