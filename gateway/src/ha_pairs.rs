@@ -25,6 +25,7 @@ pub(crate) mod replica_label;
 pub(crate) mod suggestion;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,6 +82,8 @@ pub(crate) struct HaSender {
     pub(crate) timestamp_ms: Option<TimestampMs>,
     /// A hash of the labels `job` and `cluster`, by which the audit varies the requests that it decodes.
     job_hash: u64,
+    /// The source address of the request, for warnings.
+    pub(crate) address: Option<IpAddr>,
 }
 
 impl HaSender {
@@ -97,7 +100,13 @@ impl HaSender {
         let pair = HaPair { tenant: tenant.clone(), cluster: cluster.into() };
         let job = (first.label("job"), first.label("cluster"));
         let job_hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(job);
-        Some(Self { pair, replica: replica.into(), timestamp_ms: first.timestamp_ms, job_hash })
+        Some(Self {
+            pair,
+            replica: replica.into(),
+            timestamp_ms: first.timestamp_ms,
+            job_hash,
+            address: None,
+        })
     }
 }
 

@@ -18,6 +18,7 @@ mod response;
 pub(crate) mod targets;
 mod warnings;
 
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -124,9 +125,10 @@ impl WriteApi {
         self.check_origin(request.headers())?;
         let declares_zstd = media_type::declares_zstd(request.headers());
         let ignored = [self.tenant_warning(&request), warnings::extra_label(&request)];
+        let address = Sender::of(&request, None).address;
         let mut received = self.read(request, tenant, self.config.sizes()).await?;
         let Received { tenant, buffers, lease } = &mut received;
-        let stored = self.store(version, tenant, lease, buffers).await;
+        let stored = self.store(version, address, tenant, lease, buffers).await;
         let mut outcome = stored.map_err(|failure| {
             match declares_zstd && failure.is(FailureCause::NotSnappy) {
                 true => Codec::Zstd.invalid("it has no zstd frame"),
@@ -175,13 +177,14 @@ impl WriteApi {
     async fn store(
         &self,
         version: Version,
+        address: Option<IpAddr>,
         tenant: &TenantId,
         lease: &mut body::Lease<'_>,
         buffers: &mut RequestBuffers,
     ) -> Result<WriteOutcome, Failure> {
         let decoded_bytes = buffers.measure(self.config.sizes().decoded_bytes_max, lease).await?;
         self.metrics.count_bytes(buffers.compressed.len(), decoded_bytes);
-        let replica = match self.admit(version, tenant, buffers).await? {
+        let replica = match self.admit(version, address, tenant, buffers).await? {
             Admission::Duplicate(sent) => return Ok(WriteOutcome::of_duplicate(sent)),
             Admission::Elected(replica) => Some(replica),
             Admission::Unchanged => None,

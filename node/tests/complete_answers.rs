@@ -220,7 +220,9 @@ fn a_repeated_write_succeeds_however_many_hours_it_has() {
     }
     assert_eq!(node.count("up", 0, "auto"), Ok(24));
     let (status, text) = node.write(&["up"], &[start_ms(0) + HOUR_MS]);
-    assert!(status == 400 && text.contains("too old sample"), "it is new: {status} {text}");
+    assert_eq!(status, 400, "it is new: {text}");
+    assert!(text.contains("too old sample (more than 2h behind"), "{text}");
+    assert!(text.contains("raise out_of_order_time_window"), "{text}");
 }
 
 #[test]

@@ -211,6 +211,27 @@ fn a_failover_to_a_clock_that_is_ahead_resets_no_counter() {
 }
 
 #[test]
+fn the_backlog_of_a_newly_elected_replica_fills_an_outage() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let node = operator_node(folder.path(), "1s").started();
+    let now_ms = this_second_ms();
+    let write = |replica: &str, age_minutes: i64| {
+        node.write(vec![hits(replica, ("job", "a"), (now_ms - age_minutes * 60_000, 1.0))]).0 == 204
+    };
+    node.await_that("the first writes", || write("k8s-0", 20) && write("k8s-0", 1));
+    node.await_that("the failover", || {
+        write("k8s-1", 0) && elected(&node.client()).as_deref() == Some("k8s-1")
+    });
+    for age_minutes in std::iter::once(0).chain((2..20).rev()) {
+        node.await_that("a write", || write("k8s-1", age_minutes));
+    }
+    node.await_that("a sample for each minute", || {
+        let series = node.client().matrix("hits_total[1h]", now_ms);
+        series.is_ok_and(|series| series.first().is_some_and(|it| it.values.len() == 21))
+    });
+}
+
+#[test]
 fn the_status_reports_a_relay_that_mixes_senders() {
     let folder = tempfile::tempdir().expect("there is room");
     let node = operator_node(folder.path(), "1m").started();
@@ -219,6 +240,7 @@ fn the_status_reports_a_relay_that_mixes_senders() {
         node.write(mixed.to_vec());
         node.command_output(&["cluster", "status"])
     });
+    node.await_text("replica `k8s-0` of HA cluster `k8s` and replica `k8s-1`", || node.log());
 }
 
 #[test]
@@ -353,6 +375,7 @@ fn the_status_reports_shards_and_clusters_with_one_name_but_no_healthy_pair() {
     });
     let logs: String = distinct.iter().flatten().map(Varve::log).collect();
     assert!(reported.is_some(), "{logs}");
+    assert!(logs.contains("(sent by 127."), "{logs}");
     for nodes in distinct {
         let node = &nodes[0];
         node.await_text("$(SHARD)", || node.command_output(&["cluster", "status"]));

@@ -137,7 +137,7 @@ pub const fn why_refused(reason: RejectReason) -> &'static str {
         RejectReason::DuplicateTimestamp => "duplicate sample for timestamp",
         // Of what retention does not keep the leader tells, before the log.
         RejectReason::TooOld => {
-            "too old sample (late samples are accepted up to out_of_order_time_window behind the newest of their series: by default 26h, or 2h below feature level 12)"
+            "too old sample (too far behind the newest sample of its series; raise out_of_order_time_window to store older ones)"
         }
         RejectReason::TooFarInFuture => "out of bounds: timestamp is too far in the future",
         RejectReason::Deleted => {

@@ -6,13 +6,17 @@ use std::sync::Arc;
 use model::chunk::histogram::Columns;
 use model::chunk::xor;
 use model::storage::{Column, ReadMode, StorageError};
-use model::{Histogram, TimeRange, TimestampMs};
+use model::{Histogram, SeriesRef, TimeRange, TimestampMs};
 
 use crate::blocks::{Block, BlockReader, BlockWindow, MetricHashes};
 use crate::closed::left_by;
+use crate::head::Head;
 use crate::sealed_chunks::{ChunkContent, ChunkKey, SealedChunk, window_hour};
 use crate::start_timestamps::take_runs;
 use crate::state::{State, StoreView};
+
+/// Fewer samples do not show the scrape interval of a series.
+const NEARBY_SAMPLES_MIN: usize = 4;
 
 /// The value of a sample.
 #[derive(Debug, Clone)]
@@ -34,7 +38,67 @@ impl StoredValue {
     }
 }
 
+impl Head {
+    /// Consecutive timestamps of a series, ascending, from at most three windows. They include the last one up to `t` and the
+    /// first one after it, however far away these are.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn timestamps_around(
+        &self,
+        series: SeriesRef,
+        t: TimestampMs,
+    ) -> Result<Vec<TimestampMs>, StorageError> {
+        let store = self.store();
+        let state = self.read_loaded(series.0)?;
+        if let Some(times) = state.open_times_around(t, series.0) {
+            return Ok(times);
+        }
+        let read = |range: TimeRange| -> Result<Vec<TimestampMs>, StorageError> {
+            let mut times = state
+                .stored_times(range, series.0, &store)
+                .inspect_err(|error| store.note(error))?;
+            times.retain(|ms| range.contains(*ms));
+            Ok(times)
+        };
+        let windows = state.windows_of(series.0, TimestampMs::MIN, TimestampMs::MAX);
+        let (earlier, later) = windows.split_at(windows.partition_point(|it| it.start_ms <= t));
+        let mut times: Vec<TimestampMs> = Vec::new();
+        for range in earlier.iter().rev() {
+            times.splice(0..0, read(*range)?);
+            if times.first().is_some_and(|ms| *ms <= t) {
+                break;
+            }
+        }
+        for range in later {
+            if times.last().is_some_and(|ms| *ms > t) {
+                break;
+            }
+            times.extend(read(*range)?);
+        }
+        // A chunk that is being written may be both in the store and in memory.
+        times.dedup();
+        Ok(times)
+    }
+}
+
 impl State {
+    /// The timestamps of the open chunk, if they are enough for [`Head::timestamps_around`].
+    fn open_times_around(&self, t: TimestampMs, series: u32) -> Option<Vec<TimestampMs>> {
+        let (page, at) = self.pages.find(series)?;
+        let open = page.open(at);
+        if open.first_ms()? > t
+            || !self.late.of(series).is_empty()
+            || self.histograms.of(series).is_some()
+            || self.sealed.windows().get(&window_hour(t)).is_some_and(|it| it.late_chunks > 0)
+        {
+            return None;
+        }
+        let mut chunk = Vec::new();
+        open.write_to(&mut chunk);
+        times_in(ChunkContent::Floats, &chunk).filter(|times| times.len() >= NEARBY_SAMPLES_MIN)
+    }
+
     /// The sample that a series has at `t`.
     ///
     /// # Errors

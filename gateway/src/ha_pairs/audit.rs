@@ -19,7 +19,7 @@ use model::recent_map::RecentMap;
 use model::{Labels, TenantId, TimestampMs};
 use tokio::time::Instant;
 
-use super::contents::{RequestSeries, SentSeries};
+use super::contents::{RequestSenders, RequestSeries, SentSeries};
 use super::{HaSender, HeldRequest};
 use crate::warnings::{Warning, WarningKind};
 
@@ -263,13 +263,15 @@ pub(crate) fn distinct_series(
 }
 
 /// The warning about a request with the series of several senders.
-pub(crate) fn mixed_senders(limits: &TenantLimits) -> Warning {
+pub(crate) fn mixed_senders(senders: &RequestSenders, limits: &TenantLimits) -> Warning {
     let text = format!(
         "HA deduplication drops or duplicates series, because it treats a request like its first series, but the series of one \
-         request differ in the labels `{}` or `{}`; if a relay such as vmagent mixes senders, let each replica write directly or \
+         request differ in the labels `{}` or `{}`, such as {}; if a relay such as vmagent mixes senders, let each replica write directly or \
          through its own relay; if scraped series have these labels, choose others with --ha-tracker.replica and \
          --ha-tracker.cluster",
-        limits.ha_replica_label, limits.ha_cluster_label
+        limits.ha_replica_label,
+        limits.ha_cluster_label,
+        senders.examples()
     );
     Warning { kind: WarningKind::HaSeriesDropped, text }
 }

@@ -91,6 +91,20 @@ impl RequestSenders {
         self.0.iter().filter(|(cluster, replica)| !cluster.is_empty() && !replica.is_empty())
     }
 
+    /// Describes a replica and another sender of the request, preferably one with a different replica label.
+    pub(crate) fn examples(&self) -> String {
+        let Some(first) = self.replicas().next() else { return String::new() };
+        let other = self.0.iter().filter(|it| *it != first).min_by_key(|it| it.1 == first.1);
+        let examples = std::iter::once(first).chain(other).map(|(cluster, replica)| {
+            if replica.is_empty() {
+                "series without a replica".to_owned()
+            } else {
+                format!("replica `{replica:.100}` of HA cluster `{cluster:.100}`")
+            }
+        });
+        examples.collect::<Vec<_>>().join(" and ")
+    }
+
     /// Whether the request mixes a replica with another sender. Different cluster labels do not show that, because a scraped
     /// label takes precedence over an external one.
     pub(crate) fn is_mixed(&self) -> bool {

@@ -2,6 +2,7 @@
 
 mod audit;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,6 +82,7 @@ impl WriteApi {
     pub(super) async fn admit(
         &self,
         version: Version,
+        address: Option<IpAddr>,
         tenant: &TenantId,
         buffers: &mut RequestBuffers,
     ) -> Result<Admission, Failure> {
@@ -88,10 +90,11 @@ impl WriteApi {
         let Some(tracker) = self.ha_pairs.get().filter(|_| limits.accept_ha_samples) else {
             return Ok(Admission::Unchanged);
         };
-        let Some(sender) = find_sender(version, tenant, &limits, buffers)? else {
+        let Some(mut sender) = find_sender(version, tenant, &limits, buffers)? else {
             self.metrics.ha_pairs.count(HaOutcome::NoReplica);
             return Ok(Admission::Unchanged);
         };
+        sender.address = address;
         let HaSender { pair, replica, timestamp_ms, .. } = sender.clone();
         Ok(match tracker.decide(&sender).await? {
             Decision::Stored { covered_ms } => {

@@ -80,7 +80,11 @@ const PERMANENT_ERRORS: &[(&str, FailureKind, &str)] = &[
     ("err-varve-invalid-delta", Invalid, "fix the instrument that the message names"),
     ("err-varve-too-many-buckets", Invalid, "lower the histogram's resolution"),
     ("err-varve-duplicate-timestamp", Invalid, "give each sender distinct external_labels"),
-    ("err-varve-sample-too-old", Invalid, "find out why the sender was late"),
+    (
+        "err-varve-sample-too-old",
+        Invalid,
+        "raise the window or the retention that the message names",
+    ),
     ("err-varve-sample-deleted", Invalid, "wait until the delete has ended, or undo it"),
     ("err-varve-sample-too-far-in-future", Invalid, "synchronize the clocks of both machines"),
     ("err-varve-series-limit", Invalid, "find the label that keeps creating new series"),

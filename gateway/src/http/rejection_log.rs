@@ -34,8 +34,8 @@ const TROUBLES_MAX: usize = 1_000;
 /// Who sends.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Sender {
-    address: Option<IpAddr>,
-    tenant: Option<TenantId>,
+    pub(super) address: Option<IpAddr>,
+    pub(super) tenant: Option<TenantId>,
 }
 
 /// Why writes of a sender are refused.

@@ -11,6 +11,7 @@
 //! Everything that depends on the clock or on limits is decided here, before the log; from there on only the
 //! log decides.
 
+mod acknowledgement;
 mod admission;
 mod archived;
 mod bounds;
@@ -322,6 +323,7 @@ impl Appender {
                 waiting.answer.send(Err(elsewhere(self.partition))).ok();
                 continue;
             }
+            let has_totals = matches!(waiting.temporality, Temporality::Summed(_));
             if let Temporality::Summed(outcome) = waiting.temporality {
                 outcome.add_to(&mut applied, &mut self.identities.lock());
             }
@@ -340,7 +342,8 @@ impl Appender {
                 waiting.answer.send(Err(room::deferred(self.partition, reason))).ok();
                 continue;
             }
-            let mut ack = applied.into_ack(|series| self.group.machine().labels(series));
+            let mut ack =
+                acknowledgement::of(applied, &waiting.frame, has_totals, self.group.machine());
             for refused in waiting.refused.into_iter().rev() {
                 refused.add_to(&mut ack);
             }

@@ -23,7 +23,10 @@ type Found = Result<Option<StoredValue>, StorageError>;
 
 impl Head {
     /// The series with these encoded labels. If it is evicted, its page is loaded, which its neighbors in a frame need too.
-    pub(super) fn find_and_load(
+    ///
+    /// # Errors
+    /// When that page cannot be read.
+    pub fn find_and_load(
         &self,
         tenant: &TenantId,
         encoded: &[u8],
@@ -117,7 +120,7 @@ impl State {
     }
 
     /// The parts of a time range in which a series may have samples, one for each window, ascending.
-    fn windows_of(
+    pub(crate) fn windows_of(
         &self,
         series: u32,
         start_ms: TimestampMs,

@@ -12,7 +12,7 @@ use Presence::{Absent, Stopped, Stored};
 
 fn sender(replica: &str, job_hash: u64) -> HaSender {
     let pair = HaPair { tenant: TenantId::anonymous(), cluster: "k8s".into() };
-    HaSender { pair, replica: replica.into(), timestamp_ms: None, job_hash }
+    HaSender { pair, replica: replica.into(), timestamp_ms: None, job_hash, address: None }
 }
 
 /// Runs a round with one request of each sender, and returns the sender that is decoded.

@@ -26,7 +26,8 @@ impl WriteApi {
             let candidate = tracker.audit.lock().take(Instant::now());
             let Some((sender, request)) = candidate else { continue };
             let warning = self.audit(tracker, &sender, &request).await;
-            self.report_warnings(&Sender::of_tenant(sender.pair.tenant), warning.as_slice());
+            let sender = Sender { address: sender.address, tenant: Some(sender.pair.tenant) };
+            self.report_warnings(&sender, warning.as_slice());
         }
     }
 
@@ -45,7 +46,7 @@ impl WriteApi {
         let cache = self.distributor.cache().view(tenant, &routes, false);
         let mut senders = RequestSenders::default();
         each_series(source, &cache, |labels, _| senders.add(&labels, &limits)).ok()?;
-        senders.is_mixed().then(|| mixed_senders(&limits))
+        senders.is_mixed().then(|| mixed_senders(&senders, &limits))
     }
 
     /// Checks a request, and the earlier ones of its sender that are due. Errors cause no warning.
@@ -64,7 +65,7 @@ impl WriteApi {
                 && tracker.progress(&pair).is_some_and(|(it, _)| *it.replica == **replica)
         });
         if senders.is_mixed() || is_elected_elsewhere {
-            return Some(mixed_senders(&limits));
+            return Some(mixed_senders(&senders, &limits));
         }
         let (election, stored_ms) = tracker.progress(&sender.pair)?;
         let due = tracker.audit.lock().add(sender, &series, stored_ms, Instant::now());

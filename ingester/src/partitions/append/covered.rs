@@ -6,7 +6,13 @@
 //!
 //! The leader remembers that last sample, so that the margin applies only once. If the leader changes before a series has passed
 //! the time of the failover, the new leader applies the margin again.
+//!
+//! An older sample is kept if it lies in a gap of the stored series, with the same margin at both ends. The leader remembers the
+//! current [`Span`] of each series. So a backlog needs few reads, and does not close the gap for its own remaining samples.
 
+mod span;
+
+use std::cell::OnceCell;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
@@ -16,16 +22,21 @@ use cluster::{Destination, FrameRef, FrameView, RejectReason};
 use head::{Head, each_borrowed_histogram};
 use model::recent_map::RecentMap;
 use model::sample::is_stale;
-use model::{Failure, TenantId, TimestampMs};
+use model::storage::StorageError;
+use model::{Failure, SeriesRef, TenantId, TimestampMs};
 use parking_lot::Mutex;
 
 use super::admission::invalid;
 use super::sift::{Refused, Verdict, sift};
+use super::unknown;
+use span::Span;
 
 /// The clock skew between replicas that causes no counter reset.
 const MARGIN_MS: i64 = 5_000;
 /// The size of a generation of last samples: about a million series.
 const LAST_SAMPLES_BYTES_MAX: usize = 16 << 20;
+/// The size of a generation of spans: about half a million series.
+const SPANS_BYTES_MAX: usize = 16 << 20;
 /// The last samples are freed after they have been unused for this long.
 const KEPT_MS: i64 = 15 * 60 * 1_000;
 
@@ -42,6 +53,8 @@ pub(super) struct Failovers {
 struct LastSamples {
     /// By the hash of the failover, the tenant and the labels, because a new series has no ref yet.
     by_series: RecentMap<TimestampMs, LAST_SAMPLES_BYTES_MAX>,
+    /// The span that was last read of each series, by the same key.
+    spans: RecentMap<Span, SPANS_BYTES_MAX>,
     used_ms: TimestampMs,
 }
 
@@ -53,7 +66,7 @@ impl Failovers {
     /// Removes the covered samples from `frame`. `covered_ms` is as in [`Destination`].
     ///
     /// # Errors
-    /// When the frame is invalid.
+    /// When the frame is invalid, or the stored samples cannot be read.
     pub(super) fn cut(
         &self,
         frame: Bytes,
@@ -78,17 +91,22 @@ impl Failovers {
         if !has_histograms && view.runs().all(|(timestamp_ms, _)| timestamp_ms > affected_ms_max) {
             return Ok((frame, None));
         }
-        let new: Vec<_> = view.series().zip(head.find_series(&tenant, &view)).collect();
+        let new: Vec<_> = view.series().collect();
         let markers = staleness_markers(&view);
-        let key_of = |labels: &[u8]| self.hasher.hash_one((covered_ms, &tenant, labels));
-        let judge = |series: FrameRef, timestamp_ms: TimestampMs| {
-            if timestamp_ms > affected_ms_max {
-                return None;
-            }
-            let (key, known) = match series {
-                FrameRef::Known(known) => (key_of(head.labels(known)?.encoded()), Some(known)),
-                FrameRef::New(index) => new.get(index as usize).map(|it| (key_of(it.0), it.1))?,
+        let is_covered = |series: FrameRef,
+                          timestamp_ms: TimestampMs|
+         -> Result<bool, StorageError> {
+            let labels;
+            let encoded: &[u8] = match series {
+                FrameRef::Known(known) => {
+                    let Some(found) = head.labels(known) else { return Ok(false) };
+                    labels = found;
+                    labels.encoded()
+                }
+                FrameRef::New(index) => new[index as usize],
             };
+            let key = self.hasher.hash_one((covered_ms, &tenant, encoded));
+            let known = head.find_and_load(&tenant, encoded)?;
             let newest_ms = known.and_then(|known| head.series_newest_ms(known));
             let newest_ms = newest_ms.unwrap_or(TimestampMs::MIN);
             // If the series has already continued, its last sample of the previous replica can only be estimated.
@@ -97,12 +115,43 @@ impl Failovers {
             // A marker is no reading, and without it the series would linger in queries.
             let is_marker = markers.contains(&(series.encode(), timestamp_ms));
             let margin_ms = if is_marker { 0 } else { MARGIN_MS };
-            let is_covered = timestamp_ms <= last_ms.saturating_add(margin_ms)
-                || timestamp_ms <= newest_ms.min(covered_ms);
-            is_covered.then_some(Verdict::Written)
+            let Some(known) = known.filter(|_| timestamp_ms < last_ms) else {
+                return Ok(timestamp_ms <= last_ms.saturating_add(margin_ms));
+            };
+            let Span { range_ms, is_gap } = self.span(key, head, known, timestamp_ms, last_ms)?;
+            Ok(!is_gap
+                || timestamp_ms <= range_ms.start.saturating_add(margin_ms)
+                || timestamp_ms >= range_ms.end.saturating_sub(MARGIN_MS))
         };
-        let (rest, taken) = sift(&view, &tenant, judge);
-        Ok((rest, Some(taken)))
+        let failure: OnceCell<StorageError> = OnceCell::new();
+        let (rest, taken) = sift(&view, &tenant, |series, timestamp_ms| {
+            if timestamp_ms > affected_ms_max || failure.get().is_some() {
+                return None;
+            }
+            let covered = is_covered(series, timestamp_ms).map_err(|error| failure.set(error).ok());
+            covered.ok()?.then_some(Verdict::Written)
+        });
+        failure
+            .into_inner()
+            .map_or(Ok((rest, Some(taken))), |error| Err(unknown(error.to_string())))
+    }
+
+    /// The span of `series` that contains `t`, as it was before the new replica wrote to it.
+    fn span(
+        &self,
+        key: u64,
+        head: &Head,
+        series: SeriesRef,
+        t: TimestampMs,
+        last_ms: TimestampMs,
+    ) -> Result<Span, StorageError> {
+        let known = self.last_samples.lock().as_ref().and_then(|it| it.spans.get(key).cloned());
+        if let Some(span) = known.filter(|it| it.range_ms.contains(&t)) {
+            return Ok(span);
+        }
+        let span = Span::around(t, &head.timestamps_around(series, t)?, last_ms);
+        self.last_samples.lock().get_or_insert_default().spans.insert(key, span.clone(), 0);
+        Ok(span)
     }
 
     /// Returns the `current_ms` of the first call with `key`.
@@ -156,8 +205,8 @@ mod tests {
     use cluster::{AppendAck, FrameBuilder, Written};
     use head::command::encode_frames;
     use head::testing::{BASE_MS, TestHead, labels};
+    use model::Histogram;
     use model::sample::STALE_NAN_BITS;
-    use model::{Histogram, SeriesRef};
 
     use super::*;
 
@@ -232,7 +281,7 @@ mod tests {
 
     #[test]
     fn exemplars_of_what_is_covered_go_with_it() {
-        let rig = head_with(&frame(&[(FrameRef::New(0), 30)], &["a"]));
+        let rig = head_with(&frame(&[(FrameRef::New(0), 0), (FrameRef::New(0), 30)], &["a"]));
         let mut builder = FrameBuilder::default();
         builder.start(&TenantId::anonymous());
         builder.push(known(0), BASE_MS + 10_000, 1.0);
@@ -278,6 +327,43 @@ mod tests {
         assert_eq!(send(&failovers, &mut rig, 71, &[72, 76, 77, 78, 90]), [77, 78, 90], "failback");
         let new_leader = Failovers::default();
         assert_eq!(send(&new_leader, &mut rig, 71, &[76, 91, 92]), [91, 92]);
+    }
+
+    /// A head with samples of series `a` at these seconds.
+    fn head_at(seconds: impl IntoIterator<Item = i64>) -> TestHead {
+        let samples: Vec<_> = seconds.into_iter().map(|it| (FrameRef::New(0), it)).collect();
+        head_with(&frame(&samples, &["a"]))
+    }
+
+    #[test]
+    fn a_backlog_fills_an_outage_after_fresh_samples() {
+        let backlog: Vec<i64> = (6_030..9_000).step_by(30).collect();
+        for stored in [&[6_000, 9_000][..], &[9_000], &[6_000], &[]] {
+            for fresh in [9_010, 9_040] {
+                let mut rig = head_at(stored.iter().copied());
+                let failovers = Failovers::default();
+                assert_eq!(send(&failovers, &mut rig, 9_000, &[fresh]), [fresh]);
+                assert_eq!(send(&failovers, &mut rig, 9_000, &backlog), backlog, "{stored:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_short_gap_is_filled_except_for_its_margins() {
+        let mut rig = head_at([0, 15, 30, 90, 105, 120]);
+        let sent = [22, 35, 36, 37, 60, 84, 85, 97];
+        assert_eq!(send(&Failovers::default(), &mut rig, 120, &sent), [36, 37, 60, 84]);
+    }
+
+    #[test]
+    fn a_lagging_standby_adds_nothing_between_samples_on_disk_or_in_memory() {
+        let mut rig = head_at((0..=9_000).step_by(30));
+        rig.checkpoint();
+        rig.compact();
+        for lag in [90, 3_600] {
+            let sent: Vec<i64> = (9_015 - lag..9_000).step_by(30).collect();
+            assert_eq!(send(&Failovers::default(), &mut rig, 9_000, &sent), [0_i64; 0]);
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chassis::Tasks;
+use chassis::{Tasks, blocking};
 use cluster::{AppendAck, Destination, Pacer};
 use futures::StreamExt;
 use futures::future::join_all;
@@ -21,7 +21,9 @@ use tokio::sync::Notify;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout_at};
 
-use super::{AdmittedFrame, Appender, ENTRY_BYTES, ENTRY_FRAMES_MAX, QueuedFrame, Waiting};
+use super::{
+    AdmittedFrame, Appender, ENTRY_BYTES, ENTRY_FRAMES_MAX, QueuedFrame, Waiting, unknown,
+};
 
 /// How often other tasks run first once there is a frame. Requests that were already read then get their frames into the
 /// same entries. The first turn runs what is queued, the next ones what the sockets have delivered meanwhile.
@@ -231,8 +233,15 @@ async fn admit_all(
     let Some(extent) = frames.first().map(|(appender, ..)| appender.partitions.extent()) else {
         return Vec::new();
     };
-    let mut admitted: Vec<_> =
-        frames.into_iter().map(|(appender, to, frame)| appender.admit(to, frame, extent)).collect();
+    // After an HA failover, samples are compared with stored ones, which may be on disk.
+    let may_block = frames.iter().any(|(_, to, _)| to.covered_ms.is_some());
+    let count = frames.len();
+    let admit = move || -> Vec<_> {
+        frames.into_iter().map(|(appender, to, frame)| appender.admit(to, frame, extent)).collect()
+    };
+    let admitted = if may_block { blocking::run(admit).await } else { Ok(admit()) };
+    let mut admitted = admitted
+        .unwrap_or_else(|error| (0..count).map(|_| Err(unknown(error.to_string()))).collect());
     let mut lookups = Vec::new();
     for outcome in &mut admitted {
         if outcome.as_ref().is_ok_and(AdmittedFrame::needs_lookup) {
