@@ -1,8 +1,9 @@
-//! The metrics endpoints of the kubelets. Like the real ones, they use TLS and let the API server authorize each request.
+//! The metrics endpoints of the kubelets. Like the real ones, they use TLS and let the API server authorize each client.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread;
 
 use serde_json::json;
@@ -21,6 +22,9 @@ const CADVISOR: &str = "container_memory_working_set_bytes\
     {container=\"app\",id=\"/kubepods/a\",image=\"app\",namespace=\"shop\",pod=\"app-0\"} 1024\n\
     container_memory_working_set_bytes{id=\"/kubepods\"} 1024\n";
 const PROBES: &str = "prober_probe_total{result=\"successful\"} 1\n";
+
+/// The accepted tokens. Without this cache, which real kubelets also have, scrapes time out on a busy machine.
+static AUTHORIZED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Serves until the test ends.
 pub(super) fn serve(api: &Api) {
@@ -60,8 +64,17 @@ fn respond(api: &Api, stream: StreamOwned<ServerConnection, TcpStream>) -> io::R
 
 fn is_authorized(api: &Api, request: &str) -> bool {
     let token = header(request, "authorization").and_then(|it| it.strip_prefix("Bearer "));
+    let Some(token) = token else { return false };
+    if AUTHORIZED.lock().unwrap().contains(token) {
+        return true;
+    }
     let review = json!({"spec": {"token": token}});
     let attributes = json!({"verb": "get", "resource": "nodes", "subresource": "metrics"});
-    api.request("POST", "/apis/authentication.k8s.io/v1/tokenreviews", &review)
-        .is_ok_and(|it| api.allows(text(&it["status"]["user"]["username"]), &attributes))
+    let is_allowed = api
+        .request("POST", "/apis/authentication.k8s.io/v1/tokenreviews", &review)
+        .is_ok_and(|it| api.allows(text(&it["status"]["user"]["username"]), &attributes));
+    if is_allowed {
+        AUTHORIZED.lock().unwrap().insert(token.to_owned());
+    }
+    is_allowed
 }
