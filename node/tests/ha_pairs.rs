@@ -15,12 +15,12 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use proto::remote_write::{Sample, TimeSeries};
 use serde_json::Value as Json;
 use testkit::clock::this_second_ms;
 use testkit::peer::PeerServer;
 use testkit::ports::free_address;
 use testkit::query::{QueryClient, milliseconds};
-use testkit::remote_write::{self, TimeSeries};
 use testkit::samples;
 use testkit::trio::{form, start_together};
 use testkit::varve::Varve;
@@ -182,7 +182,8 @@ fn operator_node(folder: &Path, failover_timeout: &str) -> Varve {
 fn hits(replica: &str, label: (&str, &str), sample: (i64, f64)) -> TimeSeries {
     let labels =
         [("__name__", "hits_total"), label, ("prometheus", "k8s"), ("prometheus_replica", replica)];
-    remote_write::series(&labels, &[sample])
+    let samples = vec![Sample { timestamp: sample.0, value: sample.1 }];
+    TimeSeries { samples, ..testkit::samples::series(&labels, []) }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use testkit::clock::now_ms;
-use testkit::remote_write::series;
+use testkit::samples::series;
 use testkit::varve::Varve;
 use testkit::webhooks::WebhookSink;
 
@@ -28,8 +28,8 @@ fn with_rules(folder: &Path, mut rules: Vec<Value>) -> Varve {
 }
 
 fn write(node: &Varve, name: &str, count: usize) {
-    let samples = [(now_ms(), 1.0)];
-    let all = (0..count).map(|i| series(&[("__name__", name), ("pod", &i.to_string())], &samples));
+    let times_ms = [now_ms()];
+    let all = (0..count).map(|i| series(&[("__name__", name), ("pod", &i.to_string())], times_ms));
     let (status, text) = node.write(all.collect());
     assert!(status < 300, "{text}");
 }

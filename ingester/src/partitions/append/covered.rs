@@ -103,7 +103,10 @@ impl Failovers {
                     labels = found;
                     labels.encoded()
                 }
-                FrameRef::New(index) => new[index as usize],
+                FrameRef::New(index) => {
+                    let Some(encoded) = new.get(index as usize) else { return Ok(false) };
+                    encoded
+                }
             };
             let key = self.hasher.hash_one((covered_ms, &tenant, encoded));
             let known = head.find_and_load(&tenant, encoded)?;

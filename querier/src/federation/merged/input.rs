@@ -104,7 +104,8 @@ impl MergeInput<'_> {
                 let rt = Arc::new(LocalRuntime::new(fragment.account.clone()));
                 for EndpointSamples { labels, samples } in reader.fetch(&fragment, range).await? {
                     rt.reserve(labels.iter().map(labels_bytes).sum())?;
-                    batches.push(Batch { labels, samples: BatchSamples::Fetched(samples) });
+                    batches
+                        .push(Batch { labels, samples: BatchSamples::Fetched(Box::new(samples)) });
                 }
                 rt
             }

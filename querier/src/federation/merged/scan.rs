@@ -50,7 +50,7 @@ pub(super) enum BatchSamples {
     /// The fragment reads no samples.
     None,
     /// From an endpoint.
-    Fetched(FetchedSeries),
+    Fetched(Box<FetchedSeries>),
     /// A cluster's stored samples.
     Stored(RecordBatch),
     /// Values at steps, which are read as samples.
