@@ -117,6 +117,10 @@ pub struct Config {
     #[arg(skip)]
     pub scrape_features: ScrapeFeatures,
 
+    /// The memory limit of the process, of which scrapes get a share. Set by the node from `--ingester.memory-limit`.
+    #[arg(skip)]
+    pub memory_limit_bytes: u64,
+
     /// Whether OTLP series get the labels `__type__` and `__unit__`. Set by the node from `--enable-feature`.
     #[arg(skip)]
     pub type_and_unit_labels: bool,

@@ -127,7 +127,11 @@ impl Scraper {
             instants: Instants::default(),
             metrics: ScrapeMetrics::new(),
             failures: FailureLogs::default(),
-            room: BodyRoom::new(config.in_flight_bytes_max, context.memory.clone()),
+            room: BodyRoom::new(
+                config.in_flight_bytes_max,
+                config.memory_limit_bytes,
+                context.memory.clone(),
+            ),
             pools: Mutex::default(),
             settings: settings.clone(),
             schedule,

@@ -21,7 +21,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use chassis::access::Right;
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemKind, Problems, with_tenants};
 use chassis::status::{Success, api_error};
 use chassis::{Routes, tenant};
 use cluster::records::{Records, RulerLease};
@@ -117,7 +117,9 @@ impl RulesApi {
             status.warnings.extend(problems.remove(&ProblemKind::KubernetesRulesOutdated));
         }
         let undelivered = self.dispatcher.undelivered_of_tenant(tenant, &self.alertmanagers);
-        status.warnings.extend(undelivered.map(str::to_owned));
+        status
+            .warnings
+            .extend(undelivered.map(|text| with_tenants(text, std::slice::from_ref(tenant))));
         let groups = held.into_iter().map(|held| {
             let status = status.groups.remove(&*held.unit).unwrap_or_default();
             ShownGroup { held, status }

@@ -9,12 +9,15 @@ use chassis::memory::ProcessMemory;
 use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-const SHARED_BYTES: usize = 64 << 20;
+/// The process's memory limit divided by this is the shared memory. The slots of jobs have as much again.
+const MEMORY_DIVISOR: u64 = 16;
+const SHARED_BYTES_MIN: usize = 64 << 20;
+/// The bound for a process without a known memory limit.
+const SHARED_BYTES_MAX: usize = 1 << 30;
 /// This much of a small body is not counted. The read buffer of its connection can be as large.
 const UNCOUNTED_BYTES: usize = 256 << 10;
 /// The largest body that fits into a job's slot.
 const SMALL_BYTES_MAX: usize = 4 << 20;
-const JOB_SLOTS: usize = 16;
 
 /// The memory for all bodies of a gateway, counted before decompression.
 #[derive(Debug)]
@@ -44,10 +47,16 @@ pub(super) struct BodyLease<'a> {
 }
 
 impl BodyRoom {
-    pub(super) fn new(page_bytes_max: usize, memory: ProcessMemory) -> Self {
+    pub(super) fn new(
+        page_bytes_max: usize,
+        memory_limit_bytes: u64,
+        memory: ProcessMemory,
+    ) -> Self {
+        let share = usize::try_from(memory_limit_bytes / MEMORY_DIVISOR).unwrap_or(usize::MAX);
+        let shared_bytes = share.clamp(SHARED_BYTES_MIN, SHARED_BYTES_MAX);
         Self {
-            bytes: Semaphore::new(SHARED_BYTES),
-            job_slots: Semaphore::new(JOB_SLOTS),
+            bytes: Semaphore::new(shared_bytes),
+            job_slots: Semaphore::new(shared_bytes / SMALL_BYTES_MAX),
             beyond: Mutex::default(),
             page_bytes_max: page_bytes_max as u64,
             memory,
@@ -84,7 +93,7 @@ impl BodyLease<'_> {
             let turn = job_turn.lock().await;
             room.job_slots.acquire().await.map(|slot| (slot, turn))
         };
-        let permits = u32::try_from(bytes.min(SHARED_BYTES)).unwrap_or(u32::MAX);
+        let permits = u32::try_from(bytes.min(SHARED_BYTES_MIN)).unwrap_or(u32::MAX);
         let start = Instant::now();
         let mut is_granted = true;
         tokio::select! {
@@ -106,12 +115,13 @@ impl BodyLease<'_> {
 mod tests {
     use super::*;
 
+    const JOB_SLOTS: usize = SHARED_BYTES_MIN / SMALL_BYTES_MAX;
     const CHUNK_BYTES: usize = 64 << 10;
     const LARGE_BYTES: usize = 10 << 20;
     const TIMEOUT: Duration = Duration::from_secs(10);
 
     fn room() -> BodyRoom {
-        BodyRoom::new(usize::MAX, ProcessMemory::default())
+        BodyRoom::new(usize::MAX, 1 << 30, ProcessMemory::default())
     }
 
     /// Returns whether all `bytes` got memory.
@@ -140,6 +150,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn no_body_waits_in_a_process_with_enough_memory() {
+        let room = BodyRoom::new(usize::MAX, 16 << 30, ProcessMemory::default());
+        let jobs = [Mutex::new(())];
+        let leases = stalled(&room, &jobs, 60).await;
+        assert!(leases.iter().all(|it| it.waited.is_zero()));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn stalled_bodies_of_one_job_leave_memory_for_another_job() {
         let room = room();
         let jobs = [Mutex::new(()), Mutex::new(())];
@@ -161,8 +179,8 @@ mod tests {
         // The last chunk of a stalled body got no memory.
         let counted: usize =
             leases.iter().map(|it| it.received_bytes - UNCOUNTED_BYTES - CHUNK_BYTES).sum();
-        assert!(counted <= SHARED_BYTES + JOB_SLOTS * SMALL_BYTES_MAX + LARGE_BYTES);
+        assert!(counted <= SHARED_BYTES_MIN + JOB_SLOTS * SMALL_BYTES_MAX + LARGE_BYTES);
         drop(leases);
-        assert!(receive(&mut room.lease(&jobs[0]), 2 * SHARED_BYTES).await);
+        assert!(receive(&mut room.lease(&jobs[0]), 2 * SHARED_BYTES_MIN).await);
     }
 }

@@ -134,7 +134,7 @@ async fn read_body(
 fn memory_timeout(waited: Duration) -> PageError {
     no_page(format!(
         "context deadline exceeded after {waited:.1?} of waiting for memory that other scrapes hold; set body_size_limit \
-         for jobs with large, slow responses, or add gateways"
+         for jobs with large, slow responses, or add memory or gateways"
     ))
 }
 

@@ -123,6 +123,9 @@ fn a_tenant_without_receivers_is_named_only_to_logins_that_may_see_it() {
     assert!(restricted.contains("notifications_undelivered"), "{restricted}");
     assert!(!restricted.contains("shop"), "{restricted}");
     let rules = node.request("GET /api/v1/rules", as_shop, b"").text();
-    assert!(rules.contains("receivers are missing"), "{rules}");
+    assert!(
+        rules.contains("receivers are missing") && rules.contains("affected tenants: "),
+        "{rules}"
+    );
     assert!(!sink.received().iter().any(|it| it.is_about("alertname", "Sale")));
 }

@@ -118,8 +118,8 @@ impl AlertMemory {
     /// The error for `count` alerts that do not fit.
     pub(crate) fn refusal(&self, owner: &str, count: usize) -> Failure {
         let text = format!(
-            "{count} alerts do not fit into the {} MiB of the ruler's memory that their source may use; aggregate in the \
-             rule's expression, shorten its annotations, add memory, or set --limits.alerts-max",
+            "{count} alerts do not fit into the {} MiB of the ruler's memory that are left for them; aggregate in the \
+             rule's expression, shorten its annotations, or add memory (--limits.alerts-max replaces this protection)",
             self.allowance(owner, Growth::Alerts) >> 20
         );
         Failure::new(FailureKind::TooMany, "err-varve-too-many-alerts", text)

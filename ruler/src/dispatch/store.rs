@@ -170,7 +170,7 @@ impl AlertStore {
             return Ok(());
         }
         let text = format!(
-            "there are {alerts} alerts already, and the limit is {alerts_max} (--limits.alerts-max)"
+            "{new} new alerts do not fit: there are {alerts} alerts already, and the limit is {alerts_max} (--limits.alerts-max)"
         );
         Err(Failure::new(FailureKind::TooMany, "err-varve-too-many-alerts", text))
     }

@@ -22,7 +22,7 @@ const MARGIN: Duration = Duration::from_secs(60);
 
 /// The problem of a tenant other than the operator's.
 const TENANT_UNDELIVERED: &str = "alerts of a tenant fire, but its receivers are missing or failing, and \
-    --alertmanager.config-file applies only to --rules.tenant; upload a working Alertmanager configuration for the tenant";
+    --alertmanager.config-file applies only to --rules.tenant; upload a configuration for the tenant, or use an external Alertmanager";
 
 /// The integrations whose last notification failed, as `receiver/webhook[0]`, each with the time until which that counts.
 #[derive(Debug, Default)]

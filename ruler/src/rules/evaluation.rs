@@ -182,8 +182,10 @@ impl RuleEvaluation<'_> {
         let begun_ms = self.runner.now_ms() - millis(took);
         self.runner.metrics.rule_duration.observe(took.as_secs_f64());
         if let Some(reason) = &error {
-            let (group, rule) = (self.group.id.to_string(), self.group.rules.rules[index].name());
-            tracing::warn!(group, rule, reason, "rule evaluation failed");
+            let group = self.group.id.to_string();
+            let rule = self.group.rules.rules[index].name();
+            let tenant = self.group.id.tenant.as_str();
+            tracing::warn!(group, rule, reason, tenant, "rule evaluation failed");
             // They resolve what they do not receive again.
             self.tell_alertmanagers(state);
         }

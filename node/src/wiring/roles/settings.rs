@@ -45,6 +45,7 @@ impl Settings {
         let is_enabled = |feature: &str| features.clone().any(|name| name.trim() == feature);
         let adds_start_zeros = is_enabled("created-timestamp-zero-ingestion");
         let gateway = gateway::Config {
+            memory_limit_bytes: config.ingester.memory_limit_bytes(),
             scrape_features: ScrapeFeatures {
                 reads_created_timestamps: adds_start_zeros,
                 has_extra_metrics: is_enabled("extra-scrape-metrics"),
