@@ -183,7 +183,7 @@ fn hits(replica: &str, label: (&str, &str), sample: (i64, f64)) -> TimeSeries {
     let labels =
         [("__name__", "hits_total"), label, ("prometheus", "k8s"), ("prometheus_replica", replica)];
     let samples = vec![Sample { timestamp: sample.0, value: sample.1 }];
-    TimeSeries { samples, ..testkit::samples::series(&labels, []) }
+    TimeSeries { samples, ..samples::series(&labels, []) }
 }
 
 #[test]
