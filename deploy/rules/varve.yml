@@ -23,8 +23,10 @@ groups:
           summary: "Varve node {{ $labels.instance }} is down."
           description: In a cluster, the other nodes take over its work.
           runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvenodedown"
+      # One failed scrape is not enough. If a rollout replaces a pod and the gateway that scraped it, the pod's last sample
+      # gets no staleness marker.
       - alert: VarveNodesDown
-        expr: count(up{job="varve"} == 0) > 1
+        expr: count(up{job="varve"} == 0 and count_over_time(up{job="varve"}[10m]) - sum_over_time(up{job="varve"}[10m]) > 1) > 1
         for: 1m
         labels:
           severity: critical

@@ -161,3 +161,11 @@ tests:
               summary: The 99th percentile of disk sync latency on a is 595ms.
               description: Every write waits for a disk sync.
               runbook_url: http://varve.example/docs/operations/runbooks.md#varvediskslow
+
+  - name: pods that a rollout has replaced are not down
+    interval: 15s
+    input_series:
+      - { series: 'up{job="varve", instance="a"}', values: 1x8 0 }
+      - { series: 'up{job="varve", instance="b"}', values: 1x8 0 }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: VarveNodesDown, exp_alerts: [] }

@@ -148,6 +148,14 @@ fn check(cluster: &Cluster, step: &str, start_ms: i64) {
         let mut rules = list(&response["groups"]).iter().flat_map(|it| list(&it["rules"]));
         rules.find(|it| it["health"] == "err").map_or(Ok(()), |rule| Err(rule.to_string()))
     });
+    let ages = [("query", "time() - timestamp(up{job='varve'}) and up == 0"), NO_CACHE];
+    let failed = data(&querier, "/api/v1/query", &ages).unwrap();
+    for series in list(&failed["result"]) {
+        println!(
+            "  {} failed its last scrape {} s ago",
+            series["metric"]["pod"], series["value"][1]
+        );
+    }
     for state in ["pending", "firing"] {
         let query = format!("last_over_time(ALERTS{{alertstate='{state}'}}[1h])");
         let alerts = data(&querier, "/api/v1/query", &[("query", &query), NO_CACHE]).unwrap();
