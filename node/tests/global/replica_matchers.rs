@@ -7,7 +7,7 @@ use crate::fixtures::{ApiResponse, Server};
 fn reading(source: &Server, settings: &str) -> Server {
     let url = source.url();
     Server::varve(&format!(
-        "query: {{sources: [{{name: s, type: query_api, urls: ['{url}'], {settings}}}]}}"
+        "query: {{labels: {{region: eu}}, sources: [{{name: s, type: query_api, urls: ['{url}'], {settings}}}]}}"
     ))
 }
 
@@ -49,7 +49,7 @@ fn a_source_without_the_selected_replica_label_causes_an_info() {
     let source = Server::varve("");
     let now_ms = this_second_ms();
     source.write(&["up", "stored replica=b"].map(|labels| format!("__name__={labels} 1@{now_ms}")));
-    let global = reading(&source, "replica_labels: [replica]");
+    let global = reading(&source, "labels: {region: us}, replica_labels: [replica]");
     for (query, has_info) in [
         ("count(up{replica='b'})", true),
         ("count(up{replica!='b'})", true),
@@ -68,7 +68,8 @@ fn conventional_and_configured_replica_labels_cause_an_info_in_queries_and_lists
     source.write(&["up", "stored replica=b"].map(|labels| format!("__name__={labels} 1@{now_ms}")));
     let url = source.url();
     let global = Server::varve(&format!(
-        "query: {{replica_labels: [copy], sources: [{{name: s, type: query_api, urls: ['{url}']}}]}}"
+        "query: {{replica_labels: [copy], labels: {{region: eu}}, \
+         sources: [{{name: s, type: query_api, urls: ['{url}'], labels: {{region: us}}}}]}}"
     ));
     for (selector, has_info) in [
         ("up{replica='b'}", true),
