@@ -44,7 +44,8 @@ fn await_alerts(node: &Varve, name: &str, count: usize) {
 #[ignore = "slow"]
 fn an_alert_fires_while_slow_rules_occupy_all_regular_turns() {
     let folder = tempfile::tempdir().expect("there is room");
-    let slow = "max_over_time(quantile_over_time(0.9, sin(vector(time()))[3d:1s])[3d:1s]) < 0";
+    // The ranges are short, because rules that may read the archive get only half of the turns.
+    let slow = "max_over_time(quantile_over_time(0.9, sin(vector(time()))[1h:15ms])[1h:15ms]) < 0";
     let node = with_rules(folder.path(), vec![json!({"alert": "Slow", "expr": slow}); 6]);
     let mut node = node.with_variable("VARVE_QUERY_TIMEOUT", "1h").started();
     // Each round needs another evaluation, so all slow groups have begun before the last one.
