@@ -18,13 +18,11 @@ fn with_old_day(folder: &Path) -> (Varve, i64) {
     let config = folder.join("config.yml");
     fs::write(&config, CONFIG).expect("the directory is writable");
     let node = node(folder, "node").with_variable("VARVE_CONFIG_FILE", &text(&config)).started();
+    // Retention counts from the newest day in the archive.
+    import_days(&node, &["recent"], &[days_ago(3)]);
     let start_ms = days_ago(30);
     import_days(&node, &["other", "slo:up"], &[start_ms]);
     await_value(&node, "count_over_time(other[1d])", start_ms + DAY_MS, 1_440.0);
-    // The import stores raw samples of both metrics, and the compactor then removes those that have expired.
-    let time = seconds(start_ms + HOUR_MS + 120_000);
-    let path = format!("/api/v1/query?query=other&time={time}&nocache=1");
-    node.await_text("approximate", || node.get(&path).1);
     (node, start_ms)
 }
 

@@ -38,8 +38,8 @@ const OTHER_SUITES: &[(&str, &str)] = &[
     ("needs the PromQL scripts", "/conformance"),
     ("needs the shipped build", "xtask/tests/up.rs"),
     ("needs Kubernetes", "xtask/tests/deploy/kubernetes"),
+    ("needs kube-prometheus-stack", "xtask/tests/deploy/measurements/migration"),
     ("needs the Prometheus Operator", "xtask/tests/deploy/measurements"),
-    ("needs kube-prometheus-stack", "xtask/tests/deploy/measurements"),
 ];
 
 pub(super) fn check(files: &[TextFile]) -> Vec<String> {
