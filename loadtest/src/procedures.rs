@@ -14,7 +14,8 @@ mod zones;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc;
 use std::thread;
 
 use anyhow::{Context, anyhow};
@@ -43,7 +44,7 @@ pub struct ProceduresArgs {
     /// Procedures in each sequence.
     #[arg(long, default_value_t = 6)]
     pub steps: u32,
-    /// The number of seeds of the case `zones` that run at a time.
+    /// The number of seeds that run at a time.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..))]
     pub jobs: u8,
     /// Run only this case.
@@ -82,16 +83,47 @@ impl ProceduresArgs {
         Ok(false)
     }
 
-    fn run_sequences(&self, out: &mut impl Write) -> anyhow::Result<bool> {
-        let mut failed = Vec::new();
-        for seed in (self.first_seed..).take(usize::try_from(self.seeds)?) {
-            let folder = tempfile::Builder::new().prefix("varve-procedures-").tempdir()?;
-            if let Err(error) = self.run_seed(seed, folder.path(), out) {
-                let kept = folder.keep();
-                writeln!(out, "seed {seed} FAILED: {error:#}\nlogs are in {}", kept.display())?;
-                failed.push(seed);
+    /// Runs `--jobs` seeds at a time, and prints the report of each when it ends. Returns the seeds that have failed.
+    fn run_seeds(
+        &self,
+        out: &mut impl Write,
+        run: impl Fn(u64) -> anyhow::Result<String> + Sync,
+    ) -> anyhow::Result<Vec<u64>> {
+        let next = AtomicU64::new(self.first_seed);
+        let end = self.first_seed.saturating_add(self.seeds);
+        let job = &|outcomes: mpsc::SyncSender<_>| loop {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed >= end || outcomes.send((seed, run(seed))).is_err() {
+                return;
             }
-        }
+        };
+        let mut failed = Vec::new();
+        thread::scope(|scope| {
+            let (sender, outcomes) = mpsc::sync_channel(self.jobs.into());
+            for sender in vec![sender; self.jobs.into()] {
+                scope.spawn(move || job(sender));
+            }
+            outcomes.iter().try_for_each(|(seed, outcome)| match outcome {
+                Ok(report) => writeln!(out, "seed {seed}: {report}"),
+                Err(error) => {
+                    failed.push(seed);
+                    writeln!(out, "seed {seed} FAILED: {error:#}")
+                }
+            })
+        })?;
+        failed.sort_unstable();
+        Ok(failed)
+    }
+
+    fn run_sequences(&self, out: &mut impl Write) -> anyhow::Result<bool> {
+        let failed = self.run_seeds(out, |seed| {
+            let folder = tempfile::Builder::new().prefix("varve-procedures-").tempdir()?;
+            let mut steps = Vec::new();
+            let outcome = self.run_seed(seed, folder.path(), &mut steps);
+            let steps = String::from_utf8(steps)?;
+            outcome.with_context(|| format!("{steps}  see {}", folder.keep().display()))?;
+            Ok(steps.trim_end().to_owned())
+        })?;
         writeln!(out, "{} seeds, {} failed {failed:?}", self.seeds, failed.len())?;
         Ok(failed.is_empty())
     }
@@ -101,7 +133,7 @@ impl ProceduresArgs {
         let site = Site::new(&self.varve, folder, weed)?;
         let (urls, history, is_over) = (site.urls(), SentHistory::new(), AtomicBool::new(false));
         let mut operator = Operator::start(site, &history, seed)?;
-        writeln!(out, "seed {seed}: {}", operator.describe())?;
+        writeln!(out, "{}", operator.describe())?;
         thread::scope(|scope| {
             let sender = scope.spawn(|| history.send(&urls, &is_over));
             let done = (0..self.steps).try_for_each(|_| {

@@ -13,8 +13,7 @@ mod workload;
 
 use std::io::Write;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use anyhow::{Context, anyhow};
@@ -26,47 +25,26 @@ use self::scenario::Scenario;
 use self::workload::Workload;
 use super::ProceduresArgs;
 
-/// The seeds, from which each job takes the next one.
+/// The settings that all seeds share.
 struct Seeds<'a> {
     args: &'a ProceduresArgs,
-    next: AtomicU64,
     history_bytes: u64,
 }
 
 /// Prints a line for each seed, and returns whether all have passed.
 pub(super) fn run(args: &ProceduresArgs, out: &mut impl Write) -> anyhow::Result<bool> {
     let history_bytes = workload::measure_history(&args.varve).context("measure the history")?;
-    let seeds = &Seeds { args, next: AtomicU64::new(args.first_seed), history_bytes };
-    let mut failed = Vec::new();
-    thread::scope(|scope| {
-        let (sender, outcomes) = mpsc::sync_channel(args.jobs.into());
-        for sender in vec![sender; args.jobs.into()] {
-            scope.spawn(move || seeds.run_remaining(&sender));
-        }
-        outcomes.iter().try_for_each(|(seed, outcome)| match outcome {
-            Ok(summary) => writeln!(out, "seed {seed}: {}: {summary}", Plan::of(seed)),
-            Err(error) => {
-                failed.push(seed);
-                writeln!(out, "seed {seed} FAILED: {}: {error:#}", Plan::of(seed))
-            }
-        })
+    let seeds = Seeds { args, history_bytes };
+    let failed = args.run_seeds(out, |seed| {
+        let plan = Plan::of(seed);
+        let summary = seeds.run_seed(seed).with_context(|| plan.to_string())?;
+        Ok(format!("{plan}: {summary}"))
     })?;
-    failed.sort_unstable();
     writeln!(out, "{} seeds in zones, {} failed {failed:?}", args.seeds, failed.len())?;
     Ok(failed.is_empty())
 }
 
 impl Seeds<'_> {
-    fn run_remaining(&self, outcomes: &mpsc::SyncSender<(u64, anyhow::Result<String>)>) {
-        let end = self.args.first_seed.saturating_add(self.args.seeds);
-        loop {
-            let seed = self.next.fetch_add(1, Ordering::Relaxed);
-            if seed >= end || outcomes.send((seed, self.run_seed(seed))).is_err() {
-                return;
-            }
-        }
-    }
-
     fn run_seed(&self, seed: u64) -> anyhow::Result<String> {
         let prefix = format!("varve-zones-{seed}-");
         let folder = tempfile::Builder::new().prefix(&prefix).tempdir()?;
