@@ -14,7 +14,6 @@
 //! A schedule follows from its seed; what the machine makes of it does not. So a schedule that fails leaves
 //! its folder, with every node's log and data, the ledgers, and what was done when.
 
-mod breaches;
 mod echo;
 mod fault;
 mod outage;

@@ -9,6 +9,7 @@
 //!  chaos: the same with a cluster, whose nodes and links suffer whatever a seed draws
 //!  archive: the same while samples leave for the archive, whose store is killed, too
 //!  procedures: random sequences of the manual's procedures under a steady sender, checked against a model; lost zones; growth to 12 nodes
+//!  qualification: a cluster with an archive, rules and dashboards, through an upgrade and a rollback, or through a soak
 //!  year: what Grafana asks for, of a cluster with a year in its archive, and of a Prometheus
 //!  old_graphs: the shipped dashboards over two years, from a node that has downsampled them and from a Prometheus
 //!  alert_campaign: the same alerts from Varve and from Prometheus with Alertmanager, through outages and limits
@@ -37,6 +38,7 @@ pub mod archive;
 mod askers;
 mod backfill;
 pub mod blast;
+mod breaches;
 pub mod chaos;
 pub mod cluster;
 mod comparison;
@@ -60,6 +62,7 @@ pub mod pages;
 pub mod peers;
 pub mod procedures;
 pub mod promqltest;
+pub mod qualification;
 pub mod ranges;
 mod report;
 pub mod rollup_archive;

@@ -27,6 +27,7 @@ use loadtest::old_graphs::OldGraphsArgs;
 use loadtest::peers::PeersArgs;
 use loadtest::procedures::ProceduresArgs;
 use loadtest::promqltest::SuiteArgs;
+use loadtest::qualification::{SoakArgs, UpgradeArgs};
 use loadtest::ranges::RangesArgs;
 use loadtest::scrape::ScrapeArgs;
 use loadtest::template::Compression;
@@ -57,6 +58,10 @@ enum Command {
     Archive(ArchiveArgs),
     /// Run random sequences of the manual's procedures under a steady sender, and check that none loses samples.
     Procedures(ProceduresArgs),
+    /// Upgrade a cluster under load, roll it back after it has merged a day, and upgrade it again.
+    Upgrade(UpgradeArgs),
+    /// Run a growing cluster with default settings for 90 minutes, and check its samples, rules and memory.
+    Soak(SoakArgs),
     /// Compare notifications with those of Prometheus and Alertmanager, through outages, limits and other conditions.
     Alerts(AlertCampaignArgs),
     /// Compare Grafana's queries over an archived year with Prometheus.
@@ -177,6 +182,8 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Chaos(args) => args.run(&mut out).map(verdict),
         Command::Archive(args) => args.run(&mut out).map(verdict),
         Command::Procedures(args) => args.run(&mut out).map(verdict),
+        Command::Upgrade(args) => args.run(&mut out).map(verdict),
+        Command::Soak(args) => args.run(&mut out).map(verdict),
         Command::Alerts(args) => args.run(&mut out).map(verdict),
         Command::Year(args) => args.run(&mut out).map(verdict),
         Command::OldGraphs(args) => args.run(&mut out).map(verdict),

@@ -12,6 +12,7 @@
 //! markers, so those two are checked as far as they can be seen.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::path::Path;
 
 use serde::Serialize;
@@ -85,16 +86,33 @@ pub fn verify(url: &str, path: &Path) -> anyhow::Result<VerifyReport> {
     let client = QueryClient::new(url);
     let mut verdict = VerifyReport { requests: ledger.n_requests, ..VerifyReport::default() };
     let Some(q_last) = ledger.outcomes.keys().map(|(_, q)| *q).max() else { return Ok(verdict) };
-    let width = (POINTS_MAX / ledger.load.fleet.series_per_host).max(1);
+    // One window more than was sent: nothing may be there.
+    let end = (q_last + 2).next_multiple_of(page_ticks(&ledger.load.fleet));
     for host in 0..ledger.load.fleet.hosts {
-        let slots = slots_by_labels(&ledger.load.fleet, host);
-        // One window more than was sent: nothing may be there.
-        for q_from in (0..=q_last + 1).step_by(width as usize) {
-            let page = Page::new(&ledger, host, q_from, q_from + width);
-            page.judge(&client, &slots, &mut verdict)?;
-        }
+        verify_host(&client, &ledger, host, 0..end, &mut verdict)?;
     }
     Ok(verdict)
+}
+
+/// Reads some ticks of one host back, and adds the result to `verdict`.
+pub(crate) fn verify_host(
+    client: &QueryClient,
+    ledger: &Ledger,
+    host: u32,
+    ticks: Range<u32>,
+    verdict: &mut VerifyReport,
+) -> anyhow::Result<()> {
+    let width = page_ticks(&ledger.load.fleet);
+    let slots = slots_by_labels(&ledger.load.fleet, host);
+    for q_from in ticks.clone().step_by(width as usize) {
+        let page = Page::new(ledger, host, q_from, ticks.end.min(q_from + width));
+        page.judge(client, &slots, verdict)?;
+    }
+    Ok(())
+}
+
+fn page_ticks(fleet: &Fleet) -> u32 {
+    (POINTS_MAX / fleet.series_per_host).max(1)
 }
 
 /// What an answer shows of one sample.

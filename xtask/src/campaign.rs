@@ -33,6 +33,10 @@ pub(crate) enum Campaign {
     Stores(Forwarded),
     /// Follow the manual's procedures under a steady sender, and the status after lost nodes and zones.
     Procedures(Forwarded),
+    /// Upgrade a cluster from --before COMMIT under load, roll it back, and upgrade it again.
+    Upgrade(Forwarded),
+    /// Run a growing cluster for 90 minutes, and check its samples, rules and memory.
+    Soak(Forwarded),
     /// Kill each server of a Prometheus HA pair, and look for gaps and duplicates.
     HaPairs,
     /// Simulate three years of retention, and check what each tier keeps.
@@ -79,8 +83,12 @@ impl Campaign {
             Self::Chaos(args) => (shipped("chaos", &[VARVE]).before("--varve-before"), args),
             Self::Archive(args) => (shipped("archive", &[WEED, VARVE]), args),
             Self::Stores(args) => (shipped("stores", STORES), args),
-            Self::Procedures(args) => (dev("procedures", &[WEED, VARVE]), args),
-            Self::Alerts(args) => (dev("alerts", &[VARVE]), args),
+            Self::Procedures(args) => (shipped("procedures", &[WEED, VARVE]), args),
+            Self::Upgrade(args) => {
+                (shipped("upgrade", &[WEED, VARVE]).before("--varve-before"), args)
+            }
+            Self::Soak(args) => (shipped("soak", &[WEED, VARVE]), args),
+            Self::Alerts(args) => (shipped("alerts", &[VARVE]), args),
             Self::Scrape(args) => (shipped("scrape", &[FLASK, VARVE]).needs(SCRAPED), args),
             Self::Year(args) => (shipped("year", &[WEED, VARVE, WRITER]).needs(PEERS), args),
             Self::OldGraphs(args) => (dev("old-graphs", &[VARVE, DASHBOARDS]).needs(PEERS), args),

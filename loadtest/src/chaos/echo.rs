@@ -7,9 +7,9 @@ use std::time::Duration;
 use testkit::clock::pause;
 
 use super::below;
-use super::breaches::Breaches;
 use crate::acks::Acks;
 use crate::blast::Blast;
+use crate::breaches::Breaches;
 use crate::http::{HttpConnection, PostTarget};
 use crate::identity::{Cadence, mix};
 use crate::ledger::{LoadPlan, RequestSpan};

@@ -9,9 +9,9 @@ use testkit::clock::{Stopwatch, pause};
 use testkit::query::{QueryClient, milliseconds};
 
 use super::below;
-use super::breaches::Breaches;
 use crate::acks::Acks;
 use crate::blast::Blast;
+use crate::breaches::Breaches;
 use crate::identity::{is_visible, mix, shows_as, value_bits};
 
 /// Between two questions.

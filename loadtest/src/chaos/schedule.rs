@@ -13,7 +13,6 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use testkit::clock::{now_ms, pause};
 
-use super::breaches::Breaches;
 use super::echo::echo;
 use super::fault::{Fault, IDLE_KILL};
 use super::outage;
@@ -21,6 +20,7 @@ use super::reader::{self, Readings};
 use super::stage::{CALM, Stage};
 use super::versions::Versions;
 use crate::blast::{Blast, Pace, join, run_all};
+use crate::breaches::Breaches;
 use crate::comparison::differing;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::{Cadence, mix};

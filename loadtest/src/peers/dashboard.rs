@@ -24,7 +24,7 @@ const PANEL_TIMEOUT: Duration = Duration::from_secs(15);
 const CONNECTIONS: usize = 4;
 
 /// Each is asked with the windows [`WINDOWS`].
-const PANELS: [&str; 5] = [
+pub(crate) const PANELS: [&str; 5] = [
     "sum by (mode) (rate(node_cpu_seconds_total[WINDOW]))",
     "avg by (zone) (rate(node_cpu_seconds_total{mode!=\"idle\"}[WINDOW]))",
     "histogram_quantile(0.99, sum by (le) (rate(http_request_duration_seconds_bucket[WINDOW])))",

@@ -5,21 +5,26 @@ use std::fmt;
 
 /// What was found. Nothing, if all is well.
 #[derive(Debug, Default)]
-pub(super) struct Breaches(BTreeMap<&'static str, (u64, String)>);
+pub(crate) struct Breaches(BTreeMap<&'static str, (u64, String)>);
 
 impl Breaches {
     /// Counts one, in a few words that are the same each time.
-    pub(super) fn note(&mut self, what: &'static str, example: impl FnOnce() -> String) {
+    pub(crate) fn note(&mut self, what: &'static str, example: impl FnOnce() -> String) {
         self.0.entry(what).or_insert_with(|| (0, example())).0 += 1;
     }
 
     /// Adds those of somebody else, who found others.
-    pub(super) fn extend(&mut self, others: Self) {
+    pub(crate) fn extend(&mut self, others: Self) {
         self.0.extend(others.0);
     }
 
+    /// The number of breaches of one kind.
+    pub(crate) fn count(&self, what: &str) -> u64 {
+        self.0.get(what).map_or(0, |(count, _)| *count)
+    }
+
     /// Whether there are none.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
