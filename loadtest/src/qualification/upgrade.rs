@@ -65,7 +65,10 @@ impl UpgradeArgs {
     /// # Errors
     /// When an argument is invalid, or `out` or the temporary directory cannot be written to.
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<bool> {
-        ensure!(1800_u32.is_multiple_of(self.backfill_step_s), "--backfill-step-s must divide 900");
+        ensure!(
+            1800_u32.is_multiple_of(self.backfill_step_s),
+            "--backfill-step-s must divide 1800"
+        );
         writeln!(out, "seed {}", self.seed)?;
         Journal::run("upgrade", out, |journal, _| {
             let endpoints = Mutex::default();
