@@ -40,6 +40,7 @@ mod http;
 mod kubernetes;
 mod metrics;
 mod node_files;
+mod offload;
 mod outages;
 mod question;
 mod records;

@@ -20,6 +20,7 @@ use super::renewals::RenewalRecord;
 use super::tenant_alerts::TenantAlerts;
 use super::undelivered::FailedIntegrations;
 use crate::config::Config;
+use crate::offload::offload;
 use crate::records::packed::{json, unpack};
 use crate::routing::delivery::Connect;
 use crate::routing::{CONFIGURATION, Routing, RoutingRecord};
@@ -112,13 +113,25 @@ impl AlertStore {
         let mut tidy = tokio::time::interval(TIDY_INTERVAL);
         let mut known = Known::new();
         loop {
-            tokio::select! {
-                event = events.next() => match event {
-                    Some(event) => self.apply(event, &mut known),
-                    None => return,
-                },
-                _ = tidy.tick() => self.forget_ended(&known),
-            }
+            let event = tokio::select! {
+                event = events.next() => event,
+                _ = tidy.tick() => {
+                    self.forget_ended(&known);
+                    continue;
+                }
+            };
+            let Some(event) = event else { return };
+            let items = match &event {
+                RecordEvent::All(all) => all.records.len().max(known.len()),
+                RecordEvent::Changed { puts, deletes, .. } => puts.len() + deletes.len(),
+            };
+            let store = Arc::clone(&self);
+            let apply = move || {
+                store.apply(event, &mut known);
+                known
+            };
+            let Ok(applied) = offload(items, apply).await else { return };
+            known = applied;
         }
     }
 

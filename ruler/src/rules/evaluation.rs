@@ -12,19 +12,18 @@ mod alert_limits;
 mod expressions;
 mod queries;
 mod restoration;
+mod templates;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::alert::{Alert, AlertState};
-use alerting::evaluation::{
-    AlertingStep, EvaluatedAlerts, EvaluationError, StepOutcome, end_alerts, ended_series, recorded,
-};
+use alerting::evaluation::{EvaluatedAlerts, EvaluationError, end_alerts, ended_series, recorded};
 use alerting::group::{AlertingRule, RecordingRule, Rule, RuleGroupId};
-use alerting::outage::{LastOutage, is_watchdog};
+use alerting::outage::is_watchdog;
 use alerting::posted_alert::{Fingerprint, PostedAlert};
-use alerting::template::QueryAnswers;
+use chassis::blocking::GivenUp;
 use chassis::problems::ProblemHandle;
 use cluster::TimeSeries;
 use cluster::records::{Fence, RecordWrite, RecordWriteError};
@@ -36,6 +35,7 @@ use tokio::time::Instant;
 
 use crate::book::HeldGroup;
 use crate::dispatch::alert_memory::{Growth, MemoryClaim};
+use crate::offload::offload;
 use crate::records::packed::pack;
 use crate::records::split_writes;
 use crate::rules::turns::{Interruptions, PENDING_RESULTS_MAX, QueryDurations, TurnRequest};
@@ -124,6 +124,12 @@ impl From<EvaluationError> for EvaluationFailure {
     }
 }
 
+impl From<GivenUp> for EvaluationFailure {
+    fn from(error: GivenUp) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
 impl RuleState {
     /// That of a rule whose alerts are recorded, and which this process has not evaluated yet.
     pub(crate) fn of_alerts(alerts: BTreeMap<Fingerprint, Alert>) -> Self {
@@ -207,8 +213,11 @@ impl RuleEvaluation<'_> {
         let query = || self.query_if_owned(&rule.expression);
         let (result, mut turn) =
             self.runner.turns.run(request, query, EvaluationFailure::lacks_memory).await;
-        let result = result?.into_iter().map(|series| (series.labels.clone(), series)).collect();
-        let series = recorded(rule, self.group.rules.limit, result)?;
+        let result: Vec<_> =
+            result?.into_iter().map(|series| (series.labels.clone(), series)).collect();
+        let rule = rule.clone();
+        let limit = self.group.rules.limit;
+        let series = offload(result.len(), move || recorded(&rule, limit, result)).await??;
         self.runner.turns.free(&mut turn, series.len().max(state.series.len()));
         let series = series.into_iter().map(|(labels, series)| TimeSeries { labels, ..series });
         self.store(series.collect(), state).await
@@ -231,7 +240,7 @@ impl RuleEvaluation<'_> {
             Arc::make_mut(&mut known).extend(resumed.clone());
         }
         let bytes_max = self.runner.alerts.memory.allowance(owner, Growth::Texts);
-        let evaluated = self.step(rule, &known, &result, bytes_max).await?;
+        let evaluated = self.step(rule, known, result, bytes_max).await?;
         Ok(ComputedAlerts { resumed, evaluated })
     }
 
@@ -279,12 +288,14 @@ impl RuleEvaluation<'_> {
         {
             self.runner.turns.free(&mut turn, evaluated.alerts.len().max(state.alerts.len()));
         }
+        let evaluated = Arc::new(evaluated);
         let written = self.write_alerts(rule_key, &evaluated, state).await;
         if matches!(written, Err(EvaluationFailure::RecordLimit(_))) {
             state.memory = None;
             self.report_refusal(rule, state);
         }
         written?;
+        let evaluated = Arc::unwrap_or_clone(evaluated);
         state.alerts = Arc::new(evaluated.alerts);
         (state.observed_ms, state.interrupted) = (Some(self.at_ms), Arc::new(interrupted));
         self.tell_alertmanagers(state);
@@ -308,63 +319,13 @@ impl RuleEvaluation<'_> {
         rule_key: &str,
         state: &mut RuleState,
     ) -> Result<(), EvaluationFailure> {
-        let ended = end_alerts(&state.alerts, self.at_ms);
+        let known = Arc::clone(&state.alerts);
+        let at_ms = self.at_ms;
+        let ended = Arc::new(offload(known.len(), move || end_alerts(&known, at_ms)).await?);
         self.write_alerts(rule_key, &ended, state).await?;
-        state.alerts = Arc::new(ended.alerts);
+        state.alerts = Arc::new(Arc::unwrap_or_clone(ended).alerts);
         state.memory = None;
         Ok(())
-    }
-
-    /// What the result comes to, with the answers to all that the templates of the rule ask. The outer error is that
-    /// of a query in a label template.
-    async fn step(
-        &self,
-        rule: &AlertingRule,
-        known: &BTreeMap<Fingerprint, Alert>,
-        result: &[(Labels, f64)],
-        bytes_max: usize,
-    ) -> Result<Result<EvaluatedAlerts, EvaluationError>, EvaluationFailure> {
-        let settings = Arc::clone(&self.runner.settings.borrow());
-        let mut answers = QueryAnswers::default();
-        let mut asked = 0;
-        // A group with a query offset reaches the end of the outage that much later.
-        let last = self.runner.outages.last(&self.group.id.tenant);
-        let outage = LastOutage { until_ms: last.until_ms + self.group.query_offset_ms, ..last };
-        loop {
-            let step = AlertingStep {
-                rule,
-                limit: self.group.rules.limit,
-                bytes_max,
-                known,
-                result,
-                at_ms: self.at_ms,
-                outage: Some(outage),
-                external_labels: &settings.external_labels,
-                external_url: &settings.external_url,
-                local_zone: &settings.local_zone,
-                answers: &answers,
-            };
-            let queries = match step.run() {
-                Ok(StepOutcome::Queries(queries)) => queries,
-                Ok(StepOutcome::Done(evaluated)) => return Ok(Ok(evaluated)),
-                Err(error) => return Ok(Err(error)),
-            };
-            // Labels come first, so that they never reuse a failure that an annotation has tolerated.
-            let of_labels = step.label_queries();
-            if !of_labels.is_empty() {
-                for query in of_labels {
-                    asked += 1;
-                    let answer = self.answer_for_label(&query, asked).await?;
-                    answers.insert(query, answer);
-                }
-                continue;
-            }
-            for query in queries {
-                asked += 1;
-                let answer = self.answer(&query, asked).await;
-                answers.insert(query, answer);
-            }
-        }
     }
 
     /// Records the alerts that have changed. If a write fails, `state` keeps what the writes before it have recorded:
@@ -372,11 +333,15 @@ impl RuleEvaluation<'_> {
     async fn write_alerts(
         &self,
         rule_key: &str,
-        evaluated: &EvaluatedAlerts,
+        evaluated: &Arc<EvaluatedAlerts>,
         state: &mut RuleState,
     ) -> Result<(), EvaluationFailure> {
+        let group = self.group.id.clone();
+        let rule_key = rule_key.to_owned();
+        let shared = Arc::clone(evaluated);
+        let encode = move || alert_writes(&group, &rule_key, &shared);
         let mut written = 0;
-        for mut write in alert_writes(&self.group.id, rule_key, evaluated) {
+        for mut write in offload(evaluated.changed.len(), encode).await? {
             write.fence = Some(self.fence.clone());
             let changes = write.puts.len() + write.deletes.len();
             match self.runner.records.write(write).await {

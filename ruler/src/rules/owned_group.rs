@@ -14,7 +14,7 @@ use alerting::group::Rule;
 use alerting::outage::is_watchdog;
 use alerting::posted_alert::Fingerprint;
 use alerting::record_key::parts;
-use cluster::records::Fence;
+use cluster::records::{Fence, Record};
 use model::labels::METRIC_NAME;
 use model::{Failure, Labels, LabelsBuilder, TimestampMs};
 use parking_lot::Mutex;
@@ -24,9 +24,10 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::book::HeldGroup;
+use crate::offload::offload;
 use crate::records::packed::unpack;
 use crate::rules::RuleRunner;
-use crate::rules::evaluation::{RuleEvaluation, RuleState};
+use crate::rules::evaluation::{EvaluationFailure, RuleEvaluation, RuleState};
 use crate::rules::metrics::GroupCounters;
 use crate::rules::orphans::send_resolved;
 use crate::rules::turns::Interruptions;
@@ -132,7 +133,7 @@ impl OwnedGroup {
         &self,
         group: &Arc<HeldGroup>,
         evaluation: &RuleEvaluation<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), EvaluationFailure> {
         let is_first = self.state.lock().evaluated_ms.is_none();
         let left = if is_first { Some(take_over(evaluation).await?) } else { None };
         let mut state = self.state.lock();
@@ -294,10 +295,28 @@ impl Leftovers {
 /// What the last owner of a group has left: the states of its rules, and what belongs to none of them.
 async fn take_over(
     evaluation: &RuleEvaluation<'_>,
-) -> Result<(Vec<RuleState>, Leftovers), Failure> {
+) -> Result<(Vec<RuleState>, Leftovers), EvaluationFailure> {
     let RuleEvaluation { runner, group, .. } = evaluation;
+    let records = runner.records.read(&group.id.alerts()).await?.records;
+    let rule_keys = group.rule_keys.clone();
+    let (rules, mut leftovers) =
+        offload(records.len(), move || decode_alerts(&records, &rule_keys)).await?;
+    for selector in recorded_selectors(group) {
+        match last_series(evaluation, &selector).await {
+            Ok(series) => leftovers.series.extend(series),
+            // They end by themselves after five minutes.
+            Err(error) => {
+                warn!(group = %group.id, %error, "failed to load previous series of a rule");
+            }
+        }
+    }
+    Ok((rules, leftovers))
+}
+
+/// Decodes alert records into the states of the rules with `rule_keys`, and the alerts of other rules.
+fn decode_alerts(records: &[Record], rule_keys: &[String]) -> (Vec<RuleState>, Leftovers) {
     let mut leftovers = Leftovers::default();
-    for record in runner.records.read(&group.id.alerts()).await?.records {
+    for record in records {
         let rule_key = parts("alert", &record.key).and_then(|parts| parts.into_iter().nth(3));
         match (rule_key, unpack::<Alert>(&record.value)) {
             (Some(rule_key), Ok(alert)) => {
@@ -311,17 +330,8 @@ async fn take_over(
         }
     }
     let mut known = |key: &String| leftovers.alerts.remove(key).map(RuleState::of_alerts);
-    let rules = group.rule_keys.iter().map(|key| known(key).unwrap_or_default()).collect();
-    for selector in recorded_selectors(group) {
-        match last_series(evaluation, &selector).await {
-            Ok(series) => leftovers.series.extend(series),
-            // They end by themselves after five minutes.
-            Err(error) => {
-                warn!(group = %group.id, %error, "failed to load previous series of a rule");
-            }
-        }
-    }
-    Ok((rules, leftovers))
+    let rules = rule_keys.iter().map(|key| known(key).unwrap_or_default()).collect();
+    (rules, leftovers)
 }
 
 /// A selector for what each recording rule stores.

@@ -1,8 +1,11 @@
 //! Concurrent evaluation of independent rules.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::config::Config;
+use crate::offload::INLINE_ITEMS_MAX;
 use crate::rules::turns::PENDING_RESULTS_MAX;
 use crate::testing::RulerSite;
 
@@ -38,6 +41,41 @@ async fn independent_rules_of_a_group_run_in_separate_tasks() {
     // One evaluation interval.
     site.at(150).await;
     assert_eq!(site.samples.query_tasks.lock().len(), rules.len());
+}
+
+/// Whether a rule of this kind starts a blocking thread for so many `series`. It exceeds its group's limit, and so writes nothing.
+fn uses_blocking_thread(kind: &str, series: usize) -> bool {
+    let threads = Arc::new(AtomicUsize::new(0));
+    let started = Arc::clone(&threads);
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.worker_threads(1).enable_all().on_thread_start(move || {
+        started.fetch_add(1, Ordering::Relaxed);
+    });
+    runtime.build().unwrap().block_on(async {
+        let rules = format!("[{{{kind}: r, expr: up}}]");
+        let group = format!("{{name: g, interval: 100ms, limit: 1, rules: {rules}}}");
+        let site = RulerSite::start(&format!("groups: [{group}]"));
+        for job in 0..series {
+            site.samples.add(&format!("up {job}"), -1, 0, 1.0);
+        }
+        let expected = format!("exceeded limit of 1 with {series} ");
+        let mut polls = tokio::time::interval(Duration::from_millis(20));
+        let begun = polls.tick().await;
+        while !site.ask("GET", "/api/v1/rules", "").await.1.contains(&expected) {
+            assert!(begun.elapsed() < Duration::from_secs(60), "the rule was not evaluated");
+            polls.tick().await;
+        }
+        site.parts.context.tasks.stop();
+    });
+    threads.load(Ordering::Relaxed) > 1
+}
+
+#[test]
+fn only_large_results_are_processed_on_a_blocking_thread() {
+    for kind in ["alert", "record"] {
+        assert!(uses_blocking_thread(kind, INLINE_ITEMS_MAX + 1), "{kind}");
+        assert!(!uses_blocking_thread(kind, 2), "{kind}");
+    }
 }
 
 /// Thirty groups with five rules of this definition each, and a fast alert in the same file.
