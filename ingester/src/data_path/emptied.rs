@@ -1,4 +1,4 @@
-//! Reads of a partition that a recovery has started empty.
+//! Reads of a partition that a recovery has started empty, or that was split from such a partition.
 //!
 //! Only a receipt tells a partition which of its samples are in the archive. Until its leader has read the archive, it would
 //! claim to be complete for days that it has lost. So reads of these days fail, which also keeps them out of the result cache.
@@ -17,9 +17,8 @@ use crate::local_node::LocalNode;
 /// The times at which the archive may have samples that `head` has lost. `None` unless it awaits its first receipt.
 pub(crate) fn unverified_range(node: &LocalNode, head: &Head) -> Option<TimeRange> {
     let resumed_ms = node.meta.group.machine().with_table(|table| {
-        let recovery = table.recoveries.get(&head.partition())?;
         let has_archive = table.archive.location.as_ref().is_some_and(|it| *it != ABANDONED);
-        (has_archive && recovery.last_index == 0).then_some(recovery.resumed_ms)
+        table.emptied_ms(head.partition()).filter(|_| has_archive)
     })?;
     let closed = head.closed().days;
     if node.config.ignores_archive || closed.generation() > 0 || closed.last() != Closing::NONE {

@@ -89,6 +89,14 @@ impl Table {
         self.recoveries.get(&id).filter(|it| it.stage == RecoveryStage::Fenced).map(|it| it.epoch)
     }
 
+    /// The last time that a recovery has emptied the partition, or one from which it may have been split. The table keeps no
+    /// origins of finished splits, so every lower ID counts as a possible origin.
+    pub(crate) fn emptied_ms(&self, id: PartitionId) -> Option<i64> {
+        let first = if self.splits.contains_key(&id) { PartitionId(0) } else { id };
+        let emptied = self.recoveries.range(first..=id).filter(|(_, it)| it.last_index == 0);
+        emptied.map(|(_, it)| it.resumed_ms).max()
+    }
+
     /// Whether any partition was ever fenced.
     pub(crate) fn has_fenced_any(&self) -> bool {
         self.recoveries.values().any(|it| it.epoch > 0)

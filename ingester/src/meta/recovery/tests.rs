@@ -260,6 +260,21 @@ fn a_recovery_awaits_the_copies_of_a_shared_archive_and_forgets_only_the_old_lea
 }
 
 #[test]
+fn a_partition_that_is_split_from_an_emptied_one_counts_as_emptied() {
+    for (last_index, expected) in [(0, Some(99)), (9, None)] {
+        let meta = cluster(&[3, 4, 5]);
+        lose_4_and_5(&meta);
+        changes(&meta, &resumption(&meta, 2, last_index));
+        assert!(changes(&meta, &MetaCommand::Split { partition: LOST, nodes: vec![1] }));
+        let replicas = vec![partition(&meta, COPY).replicas[0].id];
+        changes(&meta, &MetaCommand::ConfirmReplicas { partition: COPY, replicas });
+        assert!(changes(&meta, &MetaCommand::AssignSlots { partition: COPY }));
+        let emptied = [LOST, COPY, KEPT].map(|id| meta.table().emptied_ms(id));
+        assert_eq!(emptied, [expected, expected, None]);
+    }
+}
+
+#[test]
 fn an_offline_recovery_lifts_all_fences() {
     let meta = cluster(&[3, 4, 5]);
     lose_4_and_5(&meta);
