@@ -257,5 +257,6 @@ fn a_route_prefix_opens_with_a_trailing_slash_and_may_be_the_path_of_a_route() {
     for path in ["/", "/status/", "/status"] {
         let (status, text) = node.get(path);
         assert!(status == 200 && text.starts_with("Varve, "), "{path}: {status} {text}");
+        assert!(text.contains("remote write 1.0 and 2.0"), "{text}");
     }
 }

@@ -48,7 +48,7 @@ const NOT_PARQUET: NotForContentType =
 const INDEX: &str = "\
 Varve, a Prometheus-compatible metrics store
 
-  POST /api/v1/write                 remote write 1.0
+  POST /api/v1/write                 remote write 1.0 and 2.0
   GET  /api/v1/query?query=up        instant query
   GET  /api/v1/query_range           range query
   GET  /api/v1/query_explain         how a query would be evaluated
