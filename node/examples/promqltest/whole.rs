@@ -149,7 +149,12 @@ impl Whole {
         Ok(())
     }
 
-    fn ask(&mut self, path: &str, params: &[(&str, &str)]) -> Result<QueryResult, String> {
+    /// Posts a query to `path`.
+    pub(crate) fn ask(
+        &mut self,
+        path: &str,
+        params: &[(&str, &str)],
+    ) -> Result<QueryResult, String> {
         let encoded =
             |text: &str| text.bytes().map(|byte| format!("%{byte:02x}")).collect::<String>();
         let pairs = params.iter().map(|(name, value)| format!("{name}={}", encoded(value)));

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use model::{Day, TimestampMs};
 use promql_oracle::promqltest::suite::{complaints, run_file};
 use promql_oracle::{Engine, QueryRange, QueryResult, Series};
+use testkit::query::seconds;
 
 use super::paths;
 use crate::scripts::archiving::{HOUR_MS, State, archive, tenant_of};
@@ -65,8 +66,22 @@ impl Engine for Archived {
         self.whole.is_remote()
     }
 
+    /// Rollups do not record which samples follow a counter reset. So the warning about conflicting resets is taken from
+    /// raw samples, while values and all other annotations are those of the default resolution.
     fn instant(&mut self, query: &str, at_ms: TimestampMs) -> Result<QueryResult, String> {
-        self.whole.instant(query, at_ms)
+        let mut result = self.whole.instant(query, at_ms)?;
+        if ["histogram_count", "histogram_sum", "histogram_avg"].iter().any(|it| query.contains(it))
+        {
+            let time = seconds(at_ms);
+            let params =
+                [("query", query), ("time", time.as_str()), ("max_source_resolution", "0s")];
+            let mut raw = self.whole.ask("/api/v1/query", &params)?.annotations;
+            raw.retain(|it| {
+                it.text.contains("conflicting counter resets") && !result.annotations.contains(it)
+            });
+            result.annotations.extend(raw);
+        }
+        Ok(result)
     }
 
     fn range(&mut self, query: &str, range: QueryRange) -> Result<QueryResult, String> {
@@ -101,7 +116,9 @@ fn check(recorded: &[(PathBuf, Vec<State>)], last: Day) {
 }
 
 fn recorded() -> Vec<(PathBuf, Vec<State>)> {
-    paths().into_iter().map(|path| (path.clone(), record(&path))).collect()
+    let own = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/inside/scripts/conformance/rollup_resets.test");
+    paths().into_iter().chain([own]).map(|path| (path.clone(), record(&path))).collect()
 }
 
 #[test]
