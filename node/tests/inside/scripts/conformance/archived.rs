@@ -116,8 +116,7 @@ fn check(recorded: &[(PathBuf, Vec<State>)], last: Day) {
 }
 
 fn recorded() -> Vec<(PathBuf, Vec<State>)> {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/inside/scripts/conformance/rollup_resets.test");
+    let own = PathBuf::from("tests/inside/scripts/conformance/rollup_resets.test");
     paths().into_iter().chain([own]).map(|path| (path.clone(), record(&path))).collect()
 }
 
