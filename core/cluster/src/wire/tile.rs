@@ -114,12 +114,14 @@ impl Parts {
         }
     }
 
+    /// A copy of the next buffer. Arrow reports the size of the whole body for each slice of it, so with slices, queries and
+    /// caches would be charged for a tile once per buffer. A slice would also keep the connection's receive buffer alive.
     fn buffer(&mut self) -> Result<Buffer, MessageError> {
         let (offset, length) = self.buffers.next().ok_or_else(|| wrong("a buffer is missing"))?;
         let (offset, length) = (to_size(offset)?, to_size(length)?);
         let end = offset.checked_add(length).filter(|end| *end <= self.body.len());
-        end.ok_or_else(|| wrong("a buffer extends past its tile"))?;
-        Ok(self.body.slice_with_length(offset, length))
+        let end = end.ok_or_else(|| wrong("a buffer extends past its tile"))?;
+        Ok(Buffer::from_slice_ref(&self.body.as_slice()[offset..end]))
     }
 }
 
@@ -135,7 +137,38 @@ fn damaged(error: &dyn std::fmt::Display) -> MessageError {
 mod tests {
     use std::sync::Arc;
 
+    use model::rollup::{CutGrid, RolledSeries};
+    use promql::source::SeriesSamples;
+    use promql::tile::{RollupsBuilder, SamplesBuilder};
+
     use super::*;
+
+    #[test]
+    fn a_received_tile_reports_its_memory_once() {
+        let timestamps_ms: Vec<i64> = (0..8_000).collect();
+        let values = vec![1.0; timestamps_ms.len()];
+        let series = SeriesSamples {
+            timestamps_ms: &timestamps_ms,
+            values: &values,
+            ..SeriesSamples::default()
+        };
+        let mut samples = SamplesBuilder::new(false);
+        samples.push(0, series);
+        let cuts = CutGrid { first_ms: 4, step_ms: 4, steps: 2_000, width_ms: 4 };
+        let mut rolled = RolledSeries::default();
+        rolled.roll_up(&timestamps_ms, &values, &cuts);
+        let mut rollups = RollupsBuilder::default();
+        rollups.push(0, &rolled);
+
+        for sent in [samples.take().unwrap(), rollups.take().unwrap()] {
+            let encoded = encode_tile(&sent).unwrap();
+            let body_bytes = encoded.body.len();
+            let received = decode_tile(encoded, sent.schema_ref()).unwrap();
+            assert_eq!(received, sent);
+            let bytes = received.get_array_memory_size();
+            assert!(bytes.abs_diff(body_bytes) < body_bytes / 10, "{bytes} for {body_bytes} bytes");
+        }
+    }
 
     #[test]
     fn buffers_of_any_length_are_cut_or_refused() {

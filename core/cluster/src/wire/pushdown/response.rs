@@ -45,18 +45,10 @@ pub struct PushdownDecoder<'a> {
     trailer: Option<pb::PushdownTrailer>,
     /// `None` if a list is expected.
     run: Option<(RunReplyDecoder, ResultChecker<'a>)>,
-    tile_frames: TileFrames,
+    /// The size of the decompressed messages of the tile that is arriving, which are charged.
+    tile_message_bytes: usize,
     result: FragmentResult,
     list: IndexAnswer,
-}
-
-/// The size of the frames of the tile that is arriving.
-#[derive(Debug, Default)]
-struct TileFrames {
-    /// The decompressed messages, which are charged.
-    message_bytes: usize,
-    /// The tile's buffers within these messages.
-    body_bytes: usize,
 }
 
 /// The frames of the response to a fragment. They are encoded on demand, so only one tile is dense at a time.
@@ -117,7 +109,7 @@ impl<'a> PushdownDecoder<'a> {
             frames: 0,
             trailer: None,
             run: None,
-            tile_frames: TileFrames::default(),
+            tile_message_bytes: 0,
             result: FragmentResult {
                 charge: ResponseCharge::new(account),
                 ..FragmentResult::default()
@@ -202,9 +194,8 @@ impl<'a> PushdownDecoder<'a> {
         self.frames += u64::from(frame.trailer.is_none());
         match (frame.run, frame.list, frame.trailer, &mut self.run) {
             (Some(reply), None, None, Some((replies, checker))) => {
-                if let Some(Part::Tile(piece)) = &reply.part {
-                    self.tile_frames.message_bytes += message_bytes;
-                    self.tile_frames.body_bytes += piece.body.len();
+                if matches!(reply.part, Some(Part::Tile(_))) {
+                    self.tile_message_bytes += message_bytes;
                 }
                 if let Some(message) = replies.take(reply)? {
                     checker.check(&message)?;
@@ -234,13 +225,9 @@ impl<'a> PushdownDecoder<'a> {
     }
 
     fn add_tile(&mut self, tile: RecordBatch) {
-        let TileFrames { message_bytes, body_bytes } = std::mem::take(&mut self.tile_frames);
-        // An array that points into the body reports all of its size, and keeps the whole message alive. A smaller tile
-        // is therefore a copy.
-        let tile_bytes = tile.get_array_memory_size();
-        if tile_bytes < body_bytes {
-            self.result.charge.release(message_bytes - tile_bytes);
-        }
+        // The tile is a copy, so its messages have been freed.
+        let message_bytes = std::mem::take(&mut self.tile_message_bytes);
+        self.result.charge.release(message_bytes.saturating_sub(tile.get_array_memory_size()));
         self.result.tiles.push(tile);
     }
 }
