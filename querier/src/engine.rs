@@ -336,8 +336,10 @@ impl QueryEngine {
         // Before the reads, since a recovery may end during them.
         let incomplete = self.shared.cache.origin().incomplete_reason(i64::MIN);
         let work = run_offloadable(execution.run(program), offload, stop);
-        let Executed { value, timings, traces } =
-            finish_by(deadline, work).await.map_err(|it| self.explain_timeout(it, &limiter))?;
+        let Executed { value, timings, traces } = finish_by(deadline, work)
+            .await
+            .map_err(|it| self.explain_timeout(it, &limiter))
+            .map_err(|it| self.pool.explain_exhaustion(it, limiter.memory()))?;
         // The client may take long to read the answer.
         limiter.release_permit();
         let (mut warnings, infos) = render_some(&query.text, &limiter.take_annotations_for(expr));

@@ -164,6 +164,11 @@ impl QueryLimiter {
         Ok(Bytes::from_owner(ChargedAnswer { answer, _memory }))
     }
 
+    /// The query's memory in the pool.
+    pub(crate) const fn memory(&self) -> &QueryMemory {
+        &self.memory
+    }
+
     /// The most samples that were in memory at any time.
     pub(crate) fn samples_peak(&self) -> usize {
         self.samples_peak.load(Ordering::Relaxed)

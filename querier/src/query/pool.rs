@@ -41,6 +41,8 @@ pub(crate) struct QueryMemory {
     pub(super) reservation: MemoryReservation,
     pool: Arc<dyn MemoryPool>,
     guard: MemoryGuard,
+    /// The most that the query has held or asked to hold.
+    peak_bytes: AtomicUsize,
 }
 
 /// The pool as the tenants of one query may use it.
@@ -84,7 +86,28 @@ impl QueryPool {
             pool = Arc::new(TenantShare { total: pool, bytes_max: self.bytes_max, held });
         }
         let reservation = MemoryConsumer::new("query").register(&pool);
-        QueryMemory { reservation, pool, guard: self.process.guard() }
+        QueryMemory {
+            reservation,
+            pool,
+            guard: self.process.guard(),
+            peak_bytes: AtomicUsize::new(0),
+        }
+    }
+
+    /// Rewords the failure of a full pool if `query` itself has filled most of it, since a retry is then unlikely to help.
+    ///
+    /// The failed reservation cannot decide this: it may be that of a read-ahead buffer, which belongs to no query.
+    pub(crate) fn explain_exhaustion(&self, failure: Failure, query: &QueryMemory) -> Failure {
+        let needed = query.peak_bytes.load(Ordering::Relaxed);
+        let max = self.bytes_max;
+        if needed <= max / 2 || ![pool_exhausted(), share_exhausted()].contains(&failure) {
+            return failure;
+        }
+        let text = format!(
+            "query ran out of memory: it needs at least {needed} bytes, and all queries share {max} \
+             (--query.total-memory-bytes-max); select fewer series, take a shorter range, or raise the limit"
+        );
+        Failure { message: text.into(), ..failure }
     }
 }
 
@@ -105,6 +128,8 @@ impl QueryMemory {
     /// # Errors
     /// When the pool, the share of a tenant, or the process has no room for them.
     pub(crate) fn grow(&self, bytes: usize) -> Result<(), Failure> {
+        let needed = self.reservation.size().saturating_add(bytes);
+        self.peak_bytes.fetch_max(needed, Ordering::Relaxed);
         self.reservation.try_grow(bytes).map_err(|error| match error {
             DataFusionError::External(_) => from_datafusion(&error),
             _ => pool_exhausted(),
@@ -116,6 +141,10 @@ impl QueryMemory {
 
 pub(crate) fn pool_exhausted() -> Failure {
     exhausted("the running queries use all of their memory")
+}
+
+fn share_exhausted() -> Failure {
+    exhausted("the queries of this tenant use their whole share of the memory")
 }
 
 fn exhausted(what: &str) -> Failure {
@@ -159,9 +188,7 @@ impl MemoryPool for TenantShare {
         let grown = if most <= free.saturating_mul(HELD_PER_FREE) {
             self.total.try_grow(reservation, additional)
         } else {
-            let failure =
-                exhausted("the queries of this tenant use their whole share of the memory");
-            Err(to_datafusion(failure))
+            Err(to_datafusion(share_exhausted()))
         };
         grown.inspect_err(|_| self.refund(additional))
     }
@@ -180,6 +207,7 @@ impl fmt::Display for TenantShare {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::query::failure::cut_off;
 
     #[test]
     fn a_tenant_leaves_memory_to_other_tenants_and_to_rules() {
@@ -207,6 +235,23 @@ mod tests {
         let query = pool.register(&[TenantId::anonymous()]);
         assert_eq!(query.grow(400), Ok(()));
         assert_eq!(query.grow(1).unwrap_err().id, "err-varve-total-query-memory");
+    }
+
+    #[test]
+    fn only_a_query_that_others_crowd_out_is_told_to_retry() {
+        for is_shared_by_tenants in [false, true] {
+            let pool = QueryPool::new(400, is_shared_by_tenants, ProcessMemory::default());
+            let large = pool.register(&[TenantId::anonymous()]);
+            let small = pool.register(&[TenantId::anonymous()]);
+            large.grow(300).unwrap();
+            for (query, should_retry) in [(&large, false), (&small, true)] {
+                for failure in [query.grow(101).unwrap_err(), pool_exhausted()] {
+                    let failure = pool.explain_exhaustion(failure, query);
+                    assert_eq!(failure.message.contains("retry"), should_retry, "{failure}");
+                }
+            }
+            assert_eq!(pool.explain_exhaustion(cut_off(), &large), cut_off());
+        }
     }
 
     #[test]

@@ -46,6 +46,7 @@ async fn memory() {
     let config = Config { total_memory_bytes_max: 1 << 20, ..Config::default() };
     let (status, text) = run(config, MemoryIngesters::new(2, series)).await;
     assert_eq!(status, 503, "{text}");
+    assert!(text.contains("all queries share 1048576") && !text.contains("retry"), "{text}");
 }
 
 #[tokio::test]
