@@ -26,13 +26,16 @@ use crate::wiring::roles::{Node, TASKS_DEADLINE};
 /// What holds beside a mere level. Some libraries' `info` is of use to their authors only; openraft also warns of what is
 /// usual when a leader is elected. Whoever wants fewer lines still wants to know who has changed what.
 ///
-/// `raft_inner` logs an error for each call to a replica that has stopped, also on a shutdown or after a split. A replica
-/// that fails is logged by `openraft::core`, and by the ingester when it opens the replica again.
+/// `raft_inner`, `stream_append` and the heartbeat worker log an error for each call to a replica that has stopped, also on
+/// a shutdown or after a split. A replica that fails is logged by `openraft::core::raft_core`, and by the ingester when it
+/// opens the replica again.
 ///
 /// `object_store` logs each retry, and returns the final error to its caller.
-const QUIET: [&str; 6] = [
+const QUIET: [&str; 8] = [
     "openraft=error",
+    "openraft::core::heartbeat::worker=off",
     "openraft::raft::raft_inner=off",
+    "openraft::raft::stream_append=off",
     "datafusion=warn",
     "hyper=warn",
     "object_store=warn",
