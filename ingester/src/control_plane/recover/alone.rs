@@ -30,6 +30,8 @@ const PREFER_REMOVAL: &str = "if the meta group still has a quorum, use varve cl
 const REMOVED: &str = "this node was removed from its cluster, which has continued without it; recover the cluster from \
                        one of its members, and use --apply only on a copy of this directory, to import its samples";
 
+const RAISES_LEVEL: &str = "because partitions start empty, all nodes of the recovered cluster need version 0.5.0 or later";
+
 /// Makes every local replica the only one of its group, if `apply`. Adds the kept and the missing data to `report`.
 pub(super) fn go_on(
     log: &dyn LogStore,
@@ -68,10 +70,15 @@ pub(super) fn go_on(
         }
     }
     let records = empty_records(table.clone(), &news, &stored);
+    lines.extend(losses(&table, now.node, &stored));
+    // Without the records, queries would silently omit the archived samples of these partitions.
+    if !records.is_empty() && table.level < level::PARTITION_RECOVERY {
+        news.push(MetaCommand::Raise { level: level::PARTITION_RECOVERY, nodes: vec![now.node] });
+        lines.push(RAISES_LEVEL.to_owned());
+    }
     for health in &meta_replicas {
         survivor.take_over(health, news.iter().chain(&records).map(MetaCommand::encode));
     }
-    lines.extend(losses(&table, now.node, &stored));
     if apply {
         survivor.write(log)?;
         lines.push(format!("the cluster ID is now {}; it was {}", now.cluster, before.cluster));
@@ -98,10 +105,6 @@ fn empty_records(
     news: &[MetaCommand],
     stored: &[StoredReplica],
 ) -> Vec<MetaCommand> {
-    // Raising the level for a note would prevent a downgrade.
-    if table.level < level::PARTITION_RECOVERY {
-        return Vec::new();
-    }
     for command in news {
         change(&mut table, command.clone());
     }
@@ -210,23 +213,28 @@ mod tests {
     }
 
     #[test]
-    fn partitions_that_start_empty_are_recorded_if_the_feature_level_allows_it() {
-        for (level, expected) in
-            [(level::KEY_RANGES, vec![]), (level::PARTITION_RECOVERY, vec![PartitionId(1)])]
-        {
+    fn partitions_that_start_empty_are_recorded_and_raise_the_feature_level() {
+        let old = level::KEY_RANGES;
+        let new = level::PARTITION_RECOVERY;
+        for (level, placement, expected_level, expected) in [
+            (old, vec![vec![1]], old, vec![]),
+            (old, vec![vec![1], vec![2]], new, vec![PartitionId(1)]),
+            (new, vec![vec![1], vec![2]], new, vec![PartitionId(1)]),
+        ] {
             let log = MemoryLog::default();
             let state = MemoryState::default();
             let cluster = [7; 16];
             log.write(&[NodeIdentity { cluster: Uuid::from_bytes(cluster), node: 1 }.record()])
                 .unwrap();
-            let placement = vec![vec![1], vec![2]];
             let bootstrap = MetaCommand::Bootstrap { cluster, placement, level };
             let raise = MetaCommand::Raise { level, nodes: vec![1] };
             write(&log, META, [bootstrap, raise].map(|it| Content::Command(it.encode())).into());
             write(&log, GroupId { partition: 0, replica: 2 }, vec![Content::Voters(vec![2])]);
-            go_on(&log, &state, true, None, &mut Vec::new()).unwrap();
+            let mut lines = Vec::new();
+            go_on(&log, &state, true, None, &mut lines).unwrap();
             let table = newest_table(&log, &state).unwrap().unwrap();
-            assert_eq!(table.level, level);
+            assert_eq!(table.level, expected_level);
+            assert_eq!(lines.iter().any(|line| line == RAISES_LEVEL), level != expected_level);
             assert!(table.recoveries.values().all(|it| it.last_index == 0 && it.resumed_ms > 0));
             assert_eq!(table.recoveries.into_keys().collect::<Vec<_>>(), expected);
         }
