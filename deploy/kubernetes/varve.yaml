@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -69,7 +69,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -102,7 +102,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -134,7 +134,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: compactor
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -163,7 +163,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   # With two of three replicas, a partition takes no writes once another one is lost.
@@ -184,7 +184,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -203,7 +203,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -222,7 +222,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -240,7 +240,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 ---
 # Source: varve/templates/roll.yaml
@@ -251,7 +251,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 ---
 # Source: varve/templates/config.yaml
@@ -262,7 +262,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 data:
   prometheus.yml:
@@ -312,7 +312,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 data:
   slo.yml: |
@@ -884,7 +884,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # Read-only access for kubernetes_sd_configs, without Secrets.
@@ -915,7 +915,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
@@ -928,7 +928,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: varve-monitoring}
 subjects:
@@ -942,7 +942,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: varve-monitoring-zone}
 subjects:
@@ -957,7 +957,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: [varve-ingester]}
@@ -973,7 +973,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: varve-roll}
 subjects:
@@ -989,7 +989,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   clusterIP: None
@@ -1012,7 +1012,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -1032,7 +1032,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -1051,7 +1051,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -1071,7 +1071,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -1092,7 +1092,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
     spec:
       serviceAccountName: varve
       # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
@@ -1120,7 +1120,7 @@ spec:
               app.kubernetes.io/component: gateway
       containers:
         - name: varve
-          image: "varve:0.4.0"
+          image: "varve:0.5.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
@@ -1185,7 +1185,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -1206,7 +1206,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
     spec:
       serviceAccountName: varve
       # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
@@ -1234,7 +1234,7 @@ spec:
               app.kubernetes.io/component: querier
       containers:
         - name: varve
-          image: "varve:0.4.0"
+          image: "varve:0.5.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
@@ -1302,7 +1302,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -1323,7 +1323,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
     spec:
       serviceAccountName: varve
       # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
@@ -1351,7 +1351,7 @@ spec:
               app.kubernetes.io/component: ruler
       containers:
         - name: varve
-          image: "varve:0.4.0"
+          image: "varve:0.5.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
@@ -1416,7 +1416,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   serviceName: varve-ingester
@@ -1445,7 +1445,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
     spec:
       serviceAccountName: varve
       # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
@@ -1483,7 +1483,7 @@ spec:
       initContainers:
         # Kubernetes copies the zone to a label of the pod only since 1.35.
         - name: zone
-          image: "varve:0.4.0"
+          image: "varve:0.5.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [kubernetes, zone, --node=$(NODE), --output=/run/varve/zone]
@@ -1495,7 +1495,7 @@ spec:
             - {name: varve-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: varve
-          image: "varve:0.4.0"
+          image: "varve:0.5.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
@@ -1566,12 +1566,12 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: varve-roll-0e48a883
+  name: varve-roll-7ac4d592
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: roll
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   activeDeadlineSeconds: 3660
@@ -1584,7 +1584,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
     spec:
       restartPolicy: Never
       serviceAccountName: varve-roll
@@ -1594,7 +1594,7 @@ spec:
       securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       containers:
         - name: varve
-          image: "varve:0.4.0"
+          image: "varve:0.5.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args:
@@ -1617,7 +1617,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -1632,7 +1632,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -1647,7 +1647,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -1665,7 +1665,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -1682,7 +1682,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -1700,7 +1700,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -1719,7 +1719,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: certificates
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -1735,7 +1735,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
     spec:
       restartPolicy: Never
       serviceAccountName: varve-certificates
@@ -1745,7 +1745,7 @@ spec:
       securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       containers:
         - name: varve
-          image: "varve:0.4.0"
+          image: "varve:0.5.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args:
@@ -1773,7 +1773,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: prepare
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -1789,7 +1789,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
     spec:
       restartPolicy: Never
       serviceAccountName: varve-prepare
@@ -1799,7 +1799,7 @@ spec:
       securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       containers:
         - name: varve
-          image: "varve:0.4.0"
+          image: "varve:0.5.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args:
