@@ -18,7 +18,7 @@
 //! | 14 | deletes: their list in the meta group's table, and their commands in the logs of partitions |
 //! | 15 | usage: queriers record it. It does not raise the table's level, because older nodes keep its records |
 //! | 16 | new clusters start at the level of their founders; `forget archive` in the logs of partitions; `ReturnArchive`, `ReleaseArchive` and `SetDrill` in the log of the meta group; scaling: `SplitAtKey` and `Reclaim` there too, and regions with key ranges in the table, in routes and in the logs of partitions |
-//! | 17 | recovery of partitions: `RemoveLost`, which raises the level itself, `ResumePartition`, `EndRecovery` and `RecordEmpty` in the log of the meta group; lost nodes and recoveries in its table |
+//! | 17 | recovery of partitions: `RemoveLost` and `RecordEmpty`, which raise the level themselves, `ResumePartition` and `EndRecovery` in the log of the meta group; lost nodes and recoveries in its table |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own

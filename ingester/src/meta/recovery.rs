@@ -301,6 +301,8 @@ impl Table {
 
     /// The record serves the status, and reads of archived days. Nothing is fenced, so its epoch does not advance.
     pub(super) fn record_empty(&mut self, id: PartitionId, now_ms: i64) -> Change {
+        // Version 0.4.0 would apply a separate `Raise`, and then store a table that no version can read.
+        self.level = self.level.max(level::PARTITION_RECOVERY);
         let recovery = PartitionRecovery {
             stage: RecoveryStage::Ended,
             epoch: self.recoveries.get(&id).map_or(0, |it| it.epoch),

@@ -30,7 +30,8 @@ const PREFER_REMOVAL: &str = "if the meta group still has a quorum, use varve cl
 const REMOVED: &str = "this node was removed from its cluster, which has continued without it; recover the cluster from \
                        one of its members, and use --apply only on a copy of this directory, to import its samples";
 
-const RAISES_LEVEL: &str = "because partitions start empty, all nodes of the recovered cluster need version 0.5.0 or later";
+const RAISES_LEVEL: &str =
+    "because partitions start empty, the recovered cluster cannot be downgraded to 0.4.0";
 
 /// Makes every local replica the only one of its group, if `apply`. Adds the kept and the missing data to `report`.
 pub(super) fn go_on(
@@ -71,9 +72,7 @@ pub(super) fn go_on(
     }
     let records = empty_records(table.clone(), &news, &stored);
     lines.extend(losses(&table, now.node, &stored));
-    // Without the records, queries would silently omit the archived samples of these partitions.
     if !records.is_empty() && table.level < level::PARTITION_RECOVERY {
-        news.push(MetaCommand::Raise { level: level::PARTITION_RECOVERY, nodes: vec![now.node] });
         lines.push(RAISES_LEVEL.to_owned());
     }
     for health in &meta_replicas {
