@@ -9,6 +9,7 @@ mod sources;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use axum::Router;
@@ -171,6 +172,26 @@ impl Cluster {
     }
 }
 
+/// Keeps a paused clock from advancing while a test waits for sockets, so that a circuit breaker stays open on a slow machine.
+///
+/// The test needs `start_paused`: on a clock that is paused between two milliseconds, even a sleep of zero does not end.
+struct FrozenClock(mpsc::SyncSender<()>);
+
+impl FrozenClock {
+    fn new() -> Self {
+        let (sender, receiver) = mpsc::sync_channel(0);
+        // Tokio does not advance the clock while a blocking task runs. The timeout keeps a broken test from hanging.
+        tokio::task::spawn_blocking(move || receiver.recv_timeout(SOON));
+        Self(sender)
+    }
+
+    /// Continues in real time.
+    fn resume(self) {
+        tokio::time::resume();
+        self.0.send(()).expect("the test waits for no timer while the clock is frozen");
+    }
+}
+
 fn routes() -> RoutingTableWatch {
     let partition = |id| PartitionRoute { id: PartitionId(id), generation: 1 };
     let partitions = (0..PARTITIONS).map(partition).collect();
@@ -291,14 +312,16 @@ async fn a_partition_is_found_where_its_leader_is_now() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_node_is_replaced_before_the_first_message_and_left_alone_for_a_while() {
+    let clock = FrozenClock::new();
     let cluster = Cluster::start().await;
     cluster.set_mood(3, Mood::Refusing(lost()));
     assert_eq!(cluster.hear(&cluster.client).await.unwrap(), expected(&[]));
     assert_eq!(cluster.calls()[2], [[2, 5]]);
     cluster.append(2).await.unwrap();
     assert_eq!(cluster.calls()[2], [[0; 0]; 0], "it rests");
+    clock.resume();
     cluster.stop().await;
 }
 
@@ -312,8 +335,9 @@ async fn another_clusters_node_where_a_member_was_is_as_good_as_lost() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_node_that_leads_again_is_called_at_once() {
+    let clock = FrozenClock::new();
     let cluster = Cluster::start().await;
     cluster.set_mood(3, Mood::Refusing(lost()));
     cluster.append(2).await.unwrap();
@@ -324,11 +348,13 @@ async fn a_lost_node_that_leads_again_is_called_at_once() {
     cluster.calls();
     cluster.append(2).await.unwrap();
     assert_eq!(cluster.calls(), [vec![], vec![], vec![vec![2]]]);
+    clock.resume();
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn whom_another_replica_names_takes_the_place_of_a_lost_leader() {
+    let clock = FrozenClock::new();
     let cluster = Cluster::start().await.untold();
     cluster.set_mood(2, Mood::Refusing(lost()));
     cluster.set_mood(3, Mood::Refusing(not_leader(Some(1))));
@@ -336,6 +362,7 @@ async fn whom_another_replica_names_takes_the_place_of_a_lost_leader() {
     assert_eq!(cluster.calls(), [[[4]], [[4]], [[4]]]);
     cluster.append(4).await.unwrap();
     assert_eq!(cluster.calls(), [vec![vec![4]], vec![], vec![]], "it is remembered");
+    clock.resume();
     cluster.stop().await;
 }
 
@@ -404,8 +431,9 @@ async fn nobody_waits_for_a_node_that_hangs_and_was_asked_because_nobody_led() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nobody_waits_for_a_node_that_hangs_and_was_asked_while_the_leader_rested() {
+    let clock = FrozenClock::new();
     let cluster = Cluster::start().await;
     cluster.topology.update(|topology| topology.partitions[2].nodes = vec![2, 3]);
     cluster.set_mood(2, Mood::Hanging);
@@ -413,6 +441,7 @@ async fn nobody_waits_for_a_node_that_hangs_and_was_asked_while_the_leader_reste
     let repair = async {
         cluster.await_call(2).await;
         cluster.set_mood(3, Mood::Good);
+        clock.resume();
     };
     let (ack, ()) = timeout(SOON, async { tokio::join!(cluster.append(2), repair) }).await.unwrap();
     assert_eq!(ack.unwrap().accepted, 5);

@@ -122,8 +122,9 @@ async fn a_hanging_partition_delays_no_other_request_and_is_retried_at_its_new_l
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_old_node_gets_unary_calls_until_it_was_unreachable() {
+    let clock = FrozenClock::new();
     let cluster = Cluster::start().await;
     let methods = cluster.record_methods(true);
     for _ in 0..2 {
@@ -138,6 +139,7 @@ async fn an_old_node_gets_unary_calls_until_it_was_unreachable() {
     cluster.elect(1, 2);
     assert_eq!(cluster.append_all(&[1]).await, [Ok(2)]);
     assert_eq!(*methods.lock(), ["Append", "AppendStream"]);
+    clock.resume();
     cluster.stop().await;
 }
 
