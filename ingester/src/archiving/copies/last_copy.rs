@@ -224,18 +224,49 @@ impl Copier {
     }
 }
 
-/// Repeats `copy` while it returns `false`.
+/// Repeats `copy` until it returns `true`. A race with another node can also end in an error, because the winner's copy makes
+/// objects obsolete that this node is writing or reading, and any node may delete them.
 async fn retried<F>(partition: PartitionId, copy: impl Fn() -> F + Send) -> Result<(), Failure>
 where
     F: Future<Output = Result<bool, Failure>> + Send,
 {
+    let text = format!("partition {} is being changed or copied by another node", partition.0);
+    let mut reason = copy_failure(text);
     for _ in 0..ATTEMPTS_MAX {
         let attempt = copy();
-        if attempt.await? {
-            return Ok(());
+        match attempt.await {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(failure) => reason = failure,
         }
         jitter::sleep(RETRY_PAUSE).await;
     }
-    let text = format!("partition {} is being changed or copied by another node", partition.0);
-    Err(copy_failure(text))
+    Err(reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+    use std::sync::atomic::AtomicUsize;
+
+    use super::*;
+
+    /// The result of a copy whose first attempts fail, and the number of attempts.
+    async fn copy_after(failures: usize) -> (Result<(), Failure>, usize) {
+        let attempts = AtomicUsize::new(0);
+        let copy = || {
+            let fails = attempts.fetch_add(1, Ordering::Relaxed) < failures;
+            ready(if fails { Err(copy_failure("object not found")) } else { Ok(true) })
+        };
+        let result = retried(PartitionId(0), copy).await;
+        (result, attempts.into_inner())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_copy_is_repeated_a_limited_number_of_times() {
+        assert_eq!(copy_after(0).await, (Ok(()), 1));
+        assert_eq!(copy_after(1).await, (Ok(()), 2));
+        let failure = copy_failure("object not found");
+        assert_eq!(copy_after(usize::MAX).await, (Err(failure), ATTEMPTS_MAX));
+    }
 }
