@@ -202,6 +202,7 @@ impl<'a> Deployment<'a> {
         let mut tiers = BTreeSet::new();
         for (samples, widths_ms, end_ms) in fleets {
             let hosts = samples.hosts(i64::MAX);
+            journal.tell(&format!("checking {} hosts of {}", hosts.len(), samples.fleet.run));
             let read = |url: &str, host, ticks| {
                 journal.check("samples cannot be read", samples.read(url, host, ticks, journal))
             };
@@ -229,9 +230,13 @@ impl<'a> Deployment<'a> {
     }
 
     /// Makes the checks that cover the whole run. The traffic must still run, because the rules need it.
-    pub(super) fn check_end(&mut self, traffic: &Traffic<'_>) {
+    pub(super) fn check_end(&mut self, traffic: &Traffic<'_>, status_timeout: Duration) {
+        if let Err(status) = self.check_status() {
+            self.journal
+                .tell(&format!("waiting up to {status_timeout:?} for the status: {status:#}"));
+        }
+        self.report("the status is not well", retry(status_timeout, || self.check_status()));
         self.journal.check("a node has exited or is unhealthy", self.nodes.await_whole());
-        self.report("the status is not well", retry(TIMEOUT, || self.check_status()));
         self.report("replicas differ", self.compare_replicas());
         self.report("the archive is damaged", self.command("archive verify", &self.store.flags()));
         let recorded =

@@ -33,6 +33,8 @@ use crate::identity::mix;
 const STEP_MS: i64 = 15_000;
 const FOUNDERS: usize = 3;
 const NODES: usize = 6;
+/// A split can become due at any time, and defers balancing for up to twenty minutes. The status reports that as a problem.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(20 * 60).saturating_add(TIMEOUT);
 
 /// Arguments of `soak`.
 #[derive(Debug, clap::Args)]
@@ -96,7 +98,9 @@ impl SoakArgs {
             journal.check("the measurements are incomplete", monitor.print_trends(out));
             let merged = if schedule.covers_merge(backfilled_ms) { 2 } else { 1 };
             for day in deployment.days.iter().take(merged) {
-                deployment.report("a day is not merged", deployment.check_merged(day));
+                // A partition reports no archived days while it has no leader, as during a split.
+                let outcome = retry(TIMEOUT, || deployment.check_merged(day));
+                deployment.report("a day is not merged", outcome);
             }
             if schedule.covers_blocks() {
                 deployment.report(
@@ -105,7 +109,7 @@ impl SoakArgs {
                 );
             }
             deployment.check_answers(&traffic);
-            deployment.check_end(&traffic);
+            deployment.check_end(&traffic, STATUS_TIMEOUT);
             for omission in schedule.omissions(backfilled_ms) {
                 writeln!(out, "this trial does not cover {omission}")?;
             }

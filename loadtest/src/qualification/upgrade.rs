@@ -102,7 +102,7 @@ impl Upgrade<'_> {
             self.deployment.check_answers(self.traffic);
             self.change_version(to)?;
         }
-        self.deployment.check_end(self.traffic);
+        self.deployment.check_end(self.traffic, TIMEOUT);
         let requests = self.traffic.take_requests();
         let Latency { p50, p99, max, .. } = Latency::of(requests.writes_us);
         self.deployment.journal.tell(&format!(

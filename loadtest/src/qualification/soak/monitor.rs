@@ -18,9 +18,10 @@ use crate::qualification::traffic::{Endpoint, Traffic};
 use crate::report::median;
 
 /// The name, the metric and the unit of each column of a node. A counter's column has its increase in the minute.
-const NODE_COLUMNS: [(&str, &str, f64); 6] = [
+const NODE_COLUMNS: [(&str, &str, f64); 7] = [
     ("memory_mb", "process_resident_memory_bytes", 1e6),
     ("series", "varve_ingester_series", 1.0),
+    ("evicted", "varve_ingester_evicted_series", 1.0),
     ("open_files", "process_open_fds", 1.0),
     ("cpu_percent", "process_cpu_seconds_total", 0.6),
     ("compacted", COMPACTED_SAMPLES, 1.0),
