@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use archive::leases::POLL_INTERVAL;
-use chassis::jitter;
+use chassis::{Backoff, jitter};
 use cluster::overview::LeaseState;
 use futures::FutureExt as _;
 use futures::future::{join, join_all};
@@ -31,6 +31,8 @@ const PEER_LEASES_TIMEOUT: Duration = POLL_INTERVAL.saturating_mul(2);
 /// Another node may be copying the same partition.
 const ATTEMPTS_MAX: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The pauses grow, so that two nodes do not keep canceling each other's copies.
+const BACKOFF: Backoff = Backoff::new(RETRY_PAUSE, Duration::from_millis(500));
 
 /// On what authority a replica copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -224,22 +226,27 @@ impl Copier {
     }
 }
 
-/// Repeats `copy` until it returns `true`. A race with another node can also end in an error, because the winner's copy makes
-/// objects obsolete that this node is writing or reading, and any node may delete them.
+/// Repeats `copy` until it returns `true`. A race with another node can also end in an error, because a node that begins a copy
+/// deletes the objects of an unfinished one.
 async fn retried<F>(partition: PartitionId, copy: impl Fn() -> F + Send) -> Result<(), Failure>
 where
     F: Future<Output = Result<bool, Failure>> + Send,
 {
     let text = format!("partition {} is being changed or copied by another node", partition.0);
     let mut reason = copy_failure(text);
+    let mut backoff = BACKOFF;
     for _ in 0..ATTEMPTS_MAX {
         let attempt = copy();
         match attempt.await {
             Ok(true) => return Ok(()),
-            Ok(false) => {}
-            Err(failure) => reason = failure,
+            Err(failure) if failure != reason => {
+                // The caller's timeout would hide the cause.
+                info!(partition = partition.0, reason = %failure, "retrying a recovery copy");
+                reason = failure;
+            }
+            Ok(false) | Err(_) => {}
         }
-        jitter::sleep(RETRY_PAUSE).await;
+        backoff.sleep().await;
     }
     Err(reason)
 }
