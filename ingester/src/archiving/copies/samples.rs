@@ -122,7 +122,11 @@ impl Copier {
             }
         };
         let (entry, has_orphans) = (pass.plan.manifest.entry, pass.plan.manifest.has_orphans());
-        let is_committed = self.copies.commit(pass.plan).await?;
+        let mut is_committed = self.copies.commit(pass.plan).await?;
+        if is_committed && role != CopyRole::Leader {
+            // Other nodes may have used this number and deleted its manifest since. No later copy would make up for that.
+            is_committed = self.copies.prepare(view.log).await?.entry() >= Some(entry);
+        }
         if is_committed {
             *last = Some(PreviousCopy { view, number, entry, began, deletes_version, cache });
             if has_orphans {
