@@ -4,6 +4,7 @@
 pub(crate) mod archive;
 pub(crate) mod copies;
 mod damage;
+mod last_copy;
 mod retention;
 
 use std::path::Path;
