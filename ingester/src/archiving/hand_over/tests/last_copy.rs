@@ -62,6 +62,18 @@ async fn newest_manifest(copies: &RecoveryCopies, log: PartitionLog) -> CopyMani
 }
 
 /// Other nodes cancel a last copy, and then commit `other_copies` that lack its samples.
+async fn interfere(others: &RecoveryCopies, log: PartitionLog, other_copies: u64) {
+    others.prepare(log).await.unwrap();
+    assert_eq!(log_with_second_copy(others).await, None, "the uncommitted object is deleted");
+    for _ in 0..other_copies {
+        let mut manifest = newest_manifest(others, log).await;
+        manifest.number += 1;
+        let plan = CopyPlan { from: manifest.entry, lacks_older: false, manifest };
+        assert!(others.commit(plan).await.unwrap());
+        others.prepare(log).await.unwrap();
+    }
+}
+
 async fn assert_last_copy_survives(before: Before, other_copies: u64) {
     let folder = tempfile::tempdir().unwrap();
     let stepped = Arc::new(SteppedStore::default());
@@ -90,16 +102,7 @@ async fn assert_last_copy_survives(before: Before, other_copies: u64) {
         stepped.step(&mut copy).await;
     }
 
-    others.prepare(log).await.unwrap();
-    assert_eq!(log_with_second_copy(&others).await, None, "the uncommitted object is deleted");
-    for _ in 0..other_copies {
-        let mut manifest = newest_manifest(&others, log).await;
-        manifest.number += 1;
-        let plan = CopyPlan { from: manifest.entry, lacks_older: false, manifest };
-        assert!(others.commit(plan).await.unwrap());
-        others.prepare(log).await.unwrap();
-    }
-
+    interfere(&others, log, other_copies).await;
     copy.await;
     assert_eq!(recoverable(&archive).await, written);
     assert_eq!(newest_manifest(&others, log).await.number, 3 + other_copies);
