@@ -16,7 +16,7 @@ static SPANS: LazyLock<Regex> =
 mod conformance {
     use super::{expressions, folder, round_trip};
 
-    /// The number of `eval` lines that are known to pass, a subset of the 2,214 of Prometheus 3.14.0.
+    /// The fewest `eval` lines that a subset of the scripts may have. Prometheus 3.14.0 has 2,214.
     const EVALS_MIN: usize = 1_588;
 
     #[test]
