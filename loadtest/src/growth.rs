@@ -91,8 +91,8 @@ impl GrowthArgs {
         let columns = [
             "series",
             "µs a sample",
-            "peak, MB",
-            "at rest, MB",
+            "peak, MiB",
+            "at rest, MiB",
             "one host, ms",
             "all series, ms",
             "ready after kill -9, s",
@@ -126,7 +126,7 @@ impl GrowthArgs {
             &[
                 "partitions",
                 "first start, s",
-                "empty, MB",
+                "empty, MiB",
                 "idle, % of a core",
                 "µs a sample",
                 "one host, ms",

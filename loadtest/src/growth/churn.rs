@@ -51,7 +51,8 @@ impl Churn {
 
     /// Sends the hours to a new node, and prints some rows.
     pub(super) fn run(self, node: &ServerProcess, out: &mut impl Write) -> anyhow::Result<()> {
-        let columns = ["hours", "series so far", "in memory", "evicted", "at rest, MB", "peak, MB"];
+        let columns =
+            ["hours", "series so far", "in memory", "evicted", "at rest, MiB", "peak, MiB"];
         head(&columns, out)?;
         let start_ms = Day::of(now_ms()).end_ms() - i64::from(self.hours / 24 + 2) * DAY_MS;
         let cadence =
