@@ -45,6 +45,9 @@ export function setup() {
   for (let tick = 0; tick < count; tick += 1) {
     const time_ms = begin_ms + tick * step_s * 1000;
     const response = first.send(URLS[0], { time_ms, tags: { kind: 'history' } });
+    if (response.status === 0) {
+      fail(`${URLS[0]} does not respond: ${response.error}`);
+    }
     if (response.status >= 300) {
       fail(`the history was rejected: ${response.status} ${response.body}`);
     }

@@ -114,3 +114,19 @@ fn k6_fails_if_it_cannot_count_the_acknowledged_samples() {
     assert!(code != Some(0) && output.contains("cannot check for lost samples"), "{output}");
     assert!(!output.contains("rw_lost_samples") && !output.contains("\"fails\""), "{output}");
 }
+
+#[test]
+#[ignore = "needs k6, python"]
+fn the_k6_script_names_a_missing_program_and_a_stopped_node() {
+    let stopped = format!("http://{}", free_address());
+    for (flag, value, cause) in [
+        ("--varve", "missing/varve", "--varve: cannot find the program missing/varve"),
+        ("--k6", "missing/k6", "--k6: cannot find the program missing/k6"),
+        ("--url", stopped.as_str(), "does not respond: dial: connection refused"),
+    ] {
+        let mut script = Command::new("../loadtest/k6/run");
+        script.arg("--k6").arg(installed("VARVE_K6")).args([flag, value, "smoke"]);
+        let (code, output) = outcome(&mut script);
+        assert!(code != Some(0) && output.contains(cause), "{output}");
+    }
+}
