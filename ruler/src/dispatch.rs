@@ -130,6 +130,7 @@ impl Dispatcher {
             .spawn_until_stopping("renewals", Arc::clone(&dispatcher.renewals).run(records, clock));
         tasks.spawn_until_stopping("notify", Arc::clone(&dispatcher).follow_units());
         tasks.spawn_until_stopping("alerts-unrecorded", Arc::clone(&dispatcher).record_backlogs());
+        tasks.spawn_until_stopping("builtin-owner", Arc::clone(&dispatcher).ensure_builtin_owner());
         dispatcher
     }
 

@@ -137,7 +137,7 @@ impl Ruler {
         metrics.register(&mut parts.context.metrics.lock());
         let groups = Box::new(GroupCollector(Arc::downgrade(&schedule)));
         parts.context.metrics.lock().register_collector(groups);
-        let files = parts.start_file_sync(&book, &metrics);
+        let files = parts.start_file_sync(&book, &dispatcher.store, &metrics);
         let objects = parts.start_object_sync(&book, rule_options);
         tasks.spawn_until_stopping("rules-gone", end_orphans(runner, book.clone()));
         let (stopping, mut is_stopping) = watch::channel(false);
@@ -274,7 +274,12 @@ impl RulerParts {
     }
 
     /// Starts the tasks that apply the files of this node, and notice those that have gone.
-    fn start_file_sync(&self, book: &RuleBook, metrics: &Arc<RulerMetrics>) -> FileInventory {
+    fn start_file_sync(
+        &self,
+        book: &RuleBook,
+        store: &AlertStore,
+        metrics: &Arc<RulerMetrics>,
+    ) -> FileInventory {
         let Self { config, context, node, records, lease, settings, .. } = self.clone();
         let (Context { tasks, problems, .. }, tenant) = (context, config.tenant_of_files());
         let holder = Holder { tenant: tenant.clone(), node, records: Arc::clone(&records) };
@@ -287,10 +292,13 @@ impl RulerParts {
         let files = move |settings: &RulerSettings| settings.alertmanager_files(&tenant);
         tasks.spawn_until_stopping(
             "alertmanager-file",
-            proposer("notify").run(settings.clone(), files),
+            proposer("notify").run(settings.clone(), store.reloads.subscribe(), files),
         );
         let files = |settings: &RulerSettings| settings.rule_files.clone();
-        tasks.spawn_until_stopping("rule-files", proposer("rules").run(settings.clone(), files));
+        tasks.spawn_until_stopping(
+            "rule-files",
+            proposer("rules").run(settings.clone(), store.reloads.subscribe(), files),
+        );
         let holdings = holder.clone().record_holdings(settings.clone(), book.clone());
         tasks.spawn_until_stopping("rule-files-held", holdings);
         let files = FileInventory { config, lease, settings };

@@ -24,13 +24,14 @@ use alerting::route::{RouteNode, RouteTree};
 use alerting::template::{NotificationScope, Template, TemplateSet};
 use bytes::Bytes;
 use chassis::Context;
+use cluster::records::UNCONFIGURED_RECORD;
 use model::Labels;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use self::delivery::{Connect, Deliver, Services};
 use self::templates::TemplateFiles;
-use crate::records::packed::{pack, unpack};
+use crate::records::packed::unpack;
 use crate::send::ConfigSource;
 
 /// Begins the keys of what tenants have configured, which are also the units of notifications.
@@ -131,7 +132,7 @@ impl AlertmanagerFile {
 
 /// The record that gives a tenant without a configuration an owner for its alerts and silences.
 pub(crate) fn unconfigured_record() -> Bytes {
-    pack(&RoutingRecord::unconfigured())
+    Bytes::from_static(UNCONFIGURED_RECORD)
 }
 
 /// The labels of a route, without those whose template is invalid.

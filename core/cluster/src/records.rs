@@ -28,6 +28,11 @@ pub use model::records::{
     Condition, Fence, Record, RecordEvent, RecordRefusal, RecordSet, RecordWrite,
 };
 
+/// The value of `unit/notify/TENANT` for a tenant without an Alertmanager configuration. It gives the tenant's alerts and
+/// silences an owner.
+pub const UNCONFIGURED_RECORD: &[u8] =
+    br#"{"text":"route:\n  receiver: nobody\nreceivers:\n  - name: nobody\n"}"#;
+
 /// Reads, writes and follows records.
 #[async_trait]
 pub trait Records: Debug + Send + Sync + 'static {

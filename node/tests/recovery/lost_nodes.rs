@@ -1,6 +1,6 @@
 //! An operator removes nodes, dead or alive, and runs only the commands that Varve prints.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cluster::overview::{Overview, PartitionOverview, ReplicaState, remove_command};
 use testkit::command::varve;
@@ -169,34 +169,74 @@ fn an_empty_founder_joins_a_recovered_node_or_is_reported_as_another_cluster() {
     survivor.await_status("all is well");
 }
 
-#[test]
-#[ignore = "slow"]
-fn recovery_copies_fill_a_partition_without_survivors() {
-    let site = Site::new();
+/// Three nodes with one replica of each partition, and frequent recovery copies.
+fn unreplicated_cluster(site: &Site) -> Vec<Varve> {
     let archive = site.path("archive");
     let variables = [
         ("VARVE_ARCHIVE_URL", archive.as_str()),
         ("VARVE_ARCHIVE_COPY_INTERVAL", "1s"),
         ("VARVE_CLUSTER_REPLICATION_FACTOR", "1"),
     ];
-    let mut nodes = site.cluster("first", &variables);
+    let nodes = site.cluster("first", &variables);
     nodes[0].await_that("three voters", || overview(&nodes[0]).meta_voters.len() == 3);
     nodes.iter().for_each(|node| node.await_archive("used"));
-    site.write(&nodes[0], "kept", 0..4);
-    silence(&nodes[0], "earlier");
-    site.await_copies(1);
+    nodes
+}
+
+/// Kills and removes the node with the only replica of partition 0.
+fn remove_node_of_partition_0(nodes: &mut Vec<Varve>) {
     let before = await_replicated(&nodes[0]);
     let leader = before.partitions[0].replicas.iter().find(|it| it.state == ReplicaState::Leads);
     let id = leader.expect("it has a quorum").node;
     let at = nodes.iter().position(|node| overview(node).node == id).expect("it runs");
     nodes.remove(at).kill();
-
-    let node = &nodes[0];
-    let printed = remove_as_advised(node, &[id]);
+    let printed = remove_as_advised(&nodes[0], &[id]);
     assert!(printed.contains("partition 0 has no surviving replica"), "{printed}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn recovery_copies_fill_a_partition_without_survivors() {
+    let site = Site::new();
+    let mut nodes = unreplicated_cluster(&site);
+    site.write(&nodes[0], "kept", 0..4);
+    silence(&nodes[0], "earlier");
+    site.await_copies(1);
+
+    remove_node_of_partition_0(&mut nodes);
+    let node = &nodes[0];
     await_eq("the samples", &(4 * SERIES), || count(node, "kept"));
     await_eq("the silence", &vec!["earlier".to_owned()], || silences(node));
     node.await_status("all is well");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_rules_of_a_lost_node_stay_active_after_a_recovery() {
+    let site = Site::new();
+    let mut nodes = unreplicated_cluster(&site);
+    nodes.iter_mut().for_each(Varve::kill);
+    let with_own_file = |(at, node): (usize, Varve)| {
+        let path = site.path(&format!("rules-{at}.yml"));
+        let rules = "groups: [{name: g, rules: [{alert: Never, expr: missing}]}]";
+        std::fs::write(&path, rules).expect("there is room");
+        node.with_configuration(&format!("rule_files: ['{path}']"))
+    };
+    let mut nodes: Vec<Varve> = nodes.into_iter().enumerate().map(with_own_file).collect();
+    start_together(&mut nodes);
+    let groups = |node: &Varve| node.get("/api/v1/rules").1.matches("Never").count();
+    nodes.iter().for_each(|node| await_eq("the groups", &3, || groups(node)));
+    nodes[0].await_that("a copy with all holders of files", || {
+        let list = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
+        let lineages = list(site.path("archive/copies/state").into());
+        let copies = lineages.flat_map(|it| list(it.path()));
+        let mut texts = copies.filter_map(|it| std::fs::read_to_string(it.path()).ok());
+        texts.any(|text| text.matches("\"holder/").count() == 3)
+    });
+
+    remove_node_of_partition_0(&mut nodes);
+    nodes[0].await_status("rules stay active although no running node has their file");
+    await_eq("the groups", &3, || groups(&nodes[0]));
 }
 
 #[test]

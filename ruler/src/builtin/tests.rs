@@ -1,6 +1,6 @@
 //! Built-in alerts in a whole ruler, as problems come and go.
 
-use cluster::records::Records;
+use cluster::records::{RecordWrite, Records};
 use serde_json::Value;
 
 use super::*;
@@ -123,4 +123,48 @@ async fn an_alert_sent_without_a_lease_is_resolved_after_its_ruler_restarts() {
     assert_eq!(firing(&next).await, ["VarveQuorumLost"]);
     next.at(120).await;
     assert_eq!(recorded_states(&next).await, [AlertState::Inactive]);
+}
+
+/// Records a firing alert, and then loses the tenant's configuration, as a restore without the secrets key does.
+async fn site_with_an_unowned_alert() -> RulerSite {
+    let site = RulerSite::start("groups: []");
+    assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", CONFIG).await.0, 201);
+    site.set_problem(ProblemKind::QuorumLost, true);
+    site.at(5).await;
+    let deletes = vec!["unit/notify/anonymous".to_owned()];
+    site.records.write(RecordWrite { deletes, ..RecordWrite::default() }).await.unwrap();
+    assert_eq!(site.keys("owner/").await, [""; 0]);
+    assert_eq!(recorded_states(&site).await, [AlertState::Firing]);
+    site
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_alert_without_an_owner_ends_with_its_problem() {
+    let site = site_with_an_unowned_alert().await;
+    site.at(200).await;
+    assert_eq!(firing(&site).await, ["VarveQuorumLost"]);
+    site.set_problem(ProblemKind::QuorumLost, false);
+    site.at(230).await;
+    assert_eq!(firing(&site).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_alert_without_an_owner_is_resolved_and_deleted() {
+    let next = site_with_an_unowned_alert().await.restart("groups: []");
+    next.at(30).await;
+    assert_eq!(firing(&next).await, ["VarveQuorumLost"]);
+    next.at(90).await;
+    assert_eq!(firing(&next).await, [""; 0]);
+    next.at(1100).await;
+    assert_eq!(next.keys("builtin/").await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_alert_of_an_unconfigured_tenant_writes_no_records() {
+    let site = RulerSite::start("groups: []");
+    site.set_problem(ProblemKind::ArchiveFailing, true);
+    site.at(100).await;
+    assert_eq!(firing(&site).await, ["VarveArchiveFailing"]);
+    assert_eq!(site.keys("unit/").await, [""; 0]);
+    assert_eq!(site.keys("builtin/").await, [""; 0]);
 }

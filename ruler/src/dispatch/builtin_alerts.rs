@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use alerting::alert::{Alert, AlertState};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
 use bytes::Bytes;
 use cluster::records::{Fence, RecordWrite, RecordWriteError};
 use model::{TenantId, TimestampMs};
+use tracing::debug;
 
 use super::Dispatcher;
 use super::store::RecordKind;
@@ -19,6 +21,9 @@ pub(super) const IN_MEMORY: &str = "memory/";
 
 /// How long an alert that another ruler has recorded fires at least. The owner resolves only what it has notified of.
 const RECORDED_FIRING_MS_MIN: i64 = 10_000;
+
+/// Between two checks that the recorded alerts have an owner.
+const OWNER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What a ruler knows of the built-in alerts when it records them.
 #[derive(Debug)]
@@ -56,6 +61,21 @@ impl Dispatcher {
         let unit: Arc<str> = RecordKind::Notify.key(tenant, &[]).into();
         let term = *self.lease.units().borrow().get(&unit)?;
         self.lease.is_fresh().then_some(Fence { unit, term })
+    }
+
+    /// Ensures that recorded built-in alerts have an owner, which resolves them. A restore or recovery can leave them without
+    /// the tenant's configuration, and so without an owner. Never completes.
+    pub(super) async fn ensure_builtin_owner(self: Arc<Self>) {
+        let tenant = self.config.tenant_of_files();
+        let prefix = RecordKind::Builtin.key(&tenant, &[""]);
+        loop {
+            self.context.tasks.ticker().next(OWNER_INTERVAL).await;
+            let is_unowned = !self.store.is_configured(&tenant)
+                && self.store.tenant(&tenant).alerts.read().has_source_below(&prefix);
+            if is_unowned && let Err(error) = self.ensure_unit(&tenant).await {
+                debug!(%error, "failed to assign an owner to built-in alerts; will retry");
+            }
+        }
     }
 
     /// Records the built-in alerts that fire, and the ends of the others. A resolved alert keeps its record for a while: its

@@ -49,6 +49,8 @@ pub(crate) struct AlertStore {
     tenants: RwLock<BTreeMap<TenantId, Arc<Tenant>>>,
     /// The last one that has arrived; `None` until all records have.
     revision: watch::Sender<Option<u64>>,
+    /// Counts how often all records have arrived anew. They do after a recovery, which may have lost some.
+    pub(crate) reloads: watch::Sender<u64>,
     /// What holds for tenants without a configuration.
     unconfigured: Arc<Routing>,
 }
@@ -102,6 +104,7 @@ impl AlertStore {
             clock,
             tenants: RwLock::default(),
             revision: watch::Sender::new(None),
+            reloads: watch::Sender::default(),
             unconfigured: Arc::new(Routing::unconfigured(&*services)),
             services,
         }
@@ -245,6 +248,7 @@ impl AlertStore {
         let (mut puts, deletes, revision) = match event {
             RecordEvent::Changed { puts, deletes, revision } => (puts, deletes, revision),
             RecordEvent::All(RecordSet { records, revision }) => {
+                self.reloads.send_modify(|count| *count += 1);
                 let there: HashSet<&str> = records.iter().map(|record| &*record.key).collect();
                 let gone = known.keys().filter(|key| !there.contains(&***key)).cloned().collect();
                 let is_new = |record: &Record| known.get(&record.key) != Some(&record.revision);

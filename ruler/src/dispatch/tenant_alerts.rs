@@ -125,6 +125,11 @@ impl TenantAlerts {
         self.put_source(key, Source { alert, own_labels: None, times_out, revision });
     }
 
+    /// Whether an alert comes from a record below `prefix`.
+    pub(super) fn has_source_below(&self, prefix: &str) -> bool {
+        self.fingerprints.keys().any(|key| key.starts_with(prefix))
+    }
+
     fn put_source(&mut self, key: &Arc<str>, source: Source) {
         let fingerprint = source.alert.fingerprint();
         if let Some(before) = self.fingerprints.insert(Arc::clone(key), fingerprint)

@@ -24,9 +24,11 @@ use alerting::record_key::{UNIT, key, parts, prefix};
 use bytes::Bytes;
 use chassis::jitter;
 use cluster::records::{Record, RecordSet, RecordWrite, RecordWriteError, Records};
+use futures::{FutureExt, TryFutureExt};
 use model::Failure;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio::time::sleep;
 use tracing::{info, warn};
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -41,6 +43,10 @@ const PROPOSED: &str = "proposed";
 
 /// From one comparison of a node's files with what holds to the next. Changes of the files are taken up at once.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The wait before files are compared with records that may have been lost. The recovery copy is usually merged by then, so
+/// that the files replace its older groups.
+const RECOVERY_DELAY: Duration = Duration::from_secs(5);
 
 /// Until records that could not be read or written are tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
@@ -84,11 +90,12 @@ struct Plan {
 }
 
 impl Proposer {
-    /// Has the node's files hold whenever it is time. `files` finds them in the settings. Never completes as long as
-    /// there are any.
+    /// Proposes the node's files, which `files` finds in the settings. It repeats that periodically, when the settings change,
+    /// and when `record_reloads` reports that records may have been lost. Never completes as long as there are settings.
     pub(crate) async fn run(
         self,
         mut settings: watch::Receiver<Arc<RulerSettings>>,
+        mut record_reloads: watch::Receiver<u64>,
         files: impl Fn(&RulerSettings) -> Vec<ProposedFile> + Send,
     ) {
         let mut requests = settings.borrow().requests;
@@ -118,8 +125,10 @@ impl Proposer {
                     RETRY_INTERVAL
                 }
             };
+            let reloaded = record_reloads.changed().and_then(|()| sleep(RECOVERY_DELAY).map(Ok));
             tokio::select! {
                 changed = settings.changed() => if changed.is_err() { return },
+                Ok(()) = reloaded => {}
                 () = jitter::sleep(pause) => {}
             }
         }

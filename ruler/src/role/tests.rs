@@ -4,6 +4,7 @@ mod archive;
 mod concurrency;
 mod faults;
 mod outages;
+mod recovery;
 mod sources;
 
 use chassis::problems::ProblemKind;

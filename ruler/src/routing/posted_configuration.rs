@@ -164,6 +164,7 @@ mod tests {
         let held = HeldConfiguration::read(&record).unwrap();
         assert_eq!(held, Some(HeldConfiguration { file: String::new(), shown: posted }));
         let unconfigured = crate::routing::unconfigured_record();
+        assert_eq!(unconfigured, pack(&RoutingRecord::unconfigured()));
         assert_eq!(HeldConfiguration::read(&unconfigured).unwrap(), None);
     }
 

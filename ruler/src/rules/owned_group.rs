@@ -14,7 +14,7 @@ use alerting::group::Rule;
 use alerting::outage::is_watchdog;
 use alerting::posted_alert::Fingerprint;
 use alerting::record_key::parts;
-use cluster::records::{Fence, Record};
+use cluster::records::{Fence, Record, RecordWrite, RecordWriteError};
 use model::labels::METRIC_NAME;
 use model::{Failure, Labels, LabelsBuilder, TimestampMs};
 use parking_lot::Mutex;
@@ -25,7 +25,8 @@ use tracing::{info, warn};
 
 use crate::book::HeldGroup;
 use crate::offload::offload;
-use crate::records::packed::unpack;
+use crate::records::packed::{pack, unpack};
+use crate::records::split_writes;
 use crate::rules::RuleRunner;
 use crate::rules::evaluation::{EvaluationFailure, RuleEvaluation, RuleState};
 use crate::rules::metrics::GroupCounters;
@@ -52,6 +53,8 @@ pub(crate) struct GroupState {
     pub(crate) evaluated_ms: Option<TimestampMs>,
     pub(crate) took: Duration,
     leftovers: Leftovers,
+    /// The alert store's number of reloads when the alerts were last compared with their records.
+    reloads: u64,
 }
 
 /// What rules have left that are no longer there, or a former owner has.
@@ -72,6 +75,7 @@ impl OwnedGroup {
             evaluated_ms: None,
             took: Duration::ZERO,
             leftovers: Leftovers::default(),
+            reloads: 0,
         };
         Self {
             fence: Fence { unit: Arc::clone(&group.unit), term },
@@ -98,6 +102,9 @@ impl OwnedGroup {
             warn!(group = %group.id, %error, "skipping group evaluation: failed to load its alerts");
             self.counters.failures.inc_by(group.rule_keys.len() as u64);
             return;
+        }
+        if let Err(error) = self.repeat_lost_writes(runner).await {
+            warn!(group = %group.id, %error, "failed to check the recorded alerts");
         }
         for batch in &group.batches {
             if !self.evaluate_batch(runner, group, at_ms, batch).await {
@@ -135,14 +142,38 @@ impl OwnedGroup {
         evaluation: &RuleEvaluation<'_>,
     ) -> Result<(), EvaluationFailure> {
         let is_first = self.state.lock().evaluated_ms.is_none();
+        let reloads = *evaluation.runner.alerts.reloads.borrow();
         let left = if is_first { Some(take_over(evaluation).await?) } else { None };
         let mut state = self.state.lock();
         if let Some(left) = left {
             (state.rules, state.leftovers) = left;
+            state.reloads = reloads;
         } else if !Arc::ptr_eq(&state.group, group) {
             state.follow(group);
         }
         state.group = Arc::clone(group);
+        Ok(())
+    }
+
+    /// Corrects the records of the alerts if a recovery may have lost writes. An evaluation writes only changes, so receivers
+    /// would otherwise never be notified of a lost one.
+    async fn repeat_lost_writes(&self, runner: &RuleRunner) -> Result<(), EvaluationFailure> {
+        let reloads = *runner.alerts.reloads.borrow();
+        if self.state.lock().reloads == reloads {
+            return Ok(());
+        }
+        let state = self.state();
+        let records = runner.records.read(&state.group.id.alerts()).await?.records;
+        let items = records.len() + state.alerts().map(|(_, it)| it.len()).sum::<usize>();
+        for write in offload(items, move || state.lost_writes(&records)).await? {
+            let write = RecordWrite { fence: Some(self.fence.clone()), ..write };
+            match runner.records.write(write).await {
+                Ok(_) => {}
+                Err(RecordWriteError::Failed(failure)) => return Err(failure.into()),
+                Err(RecordWriteError::Refused(_)) => return Err(EvaluationFailure::NotOwned),
+            }
+        }
+        self.state.lock().reloads = reloads;
         Ok(())
     }
 
@@ -234,6 +265,32 @@ impl GroupState {
                 self.leftovers.alerts.insert(key, BTreeMap::clone(&state.alerts));
             }
         }
+    }
+
+    /// The alerts by the keys of their rules, including removed rules.
+    fn alerts(&self) -> impl Iterator<Item = (&String, &BTreeMap<Fingerprint, Alert>)> {
+        let current = self.rules.iter().map(|rule| &*rule.alerts);
+        self.group.rule_keys.iter().zip(current).chain(&self.leftovers.alerts)
+    }
+
+    /// The writes that make `records` agree with the alerts of the group.
+    fn lost_writes(&self, records: &[Record]) -> Vec<RecordWrite> {
+        let decoded = records.iter().filter_map(|it| Some((&*it.key, unpack(&it.value).ok()?)));
+        let mut recorded: BTreeMap<&str, Alert> = decoded.collect();
+        // The value of an alert changes without a write.
+        let version = |alert: &Alert| (alert.state, alert.recorded_at_ms);
+        let mut puts = Vec::new();
+        for (rule_key, alerts) in self.alerts() {
+            for (fingerprint, alert) in alerts {
+                let key = self.group.id.alert(rule_key, *fingerprint);
+                if recorded.remove(key.as_str()).is_none_or(|it| version(&it) != version(alert)) {
+                    puts.push((key, Some(pack(alert)), None));
+                }
+            }
+        }
+        // Deletions come first, because the new records may need their room.
+        let deletes = recorded.into_keys().map(|key| (key.to_owned(), None, None));
+        split_writes(deletes.chain(puts))
     }
 
     /// All series that the group has stored last.

@@ -70,6 +70,18 @@ impl MemoryRecords {
         self.0.is_fresh.store(is_fresh, Ordering::Relaxed);
     }
 
+    /// Loses the records below `prefix`, as a recovery can. Followers receive all remaining records anew.
+    pub fn lose(&self, prefix: &str) {
+        let mut records = self.0.records.lock();
+        let before = std::mem::take(&mut *records);
+        for record in before.below("").filter(|record| !record.key.starts_with(prefix)) {
+            records.restore(record);
+        }
+        records.begin_after(*self.0.revision.borrow() + 1);
+        drop(records);
+        self.apply(RecordWrite::default()).expect("an empty write is never refused");
+    }
+
     fn set_owner(&self, unit: &str, owner: &'static [u8]) {
         let puts = vec![(owner_key(unit), Bytes::from_static(owner))];
         let write = RecordWrite { puts, ..RecordWrite::default() };

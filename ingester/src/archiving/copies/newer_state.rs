@@ -11,6 +11,7 @@ use archive::copies::StoredState;
 use bytes::Bytes;
 use cluster::client::node::NodeError;
 use cluster::client::records::RecordsNode as _;
+use cluster::records::UNCONFIGURED_RECORD;
 use model::Failure;
 use model::records::limits::{VALUE_BYTES_MAX, WRITE_BYTES_MAX};
 use model::records::{Condition, Record, RecordWrite, UNIT_PREFIX};
@@ -21,8 +22,9 @@ use super::recovery::OpenedLogs;
 use crate::archiving::Archiver;
 use crate::partitions::LocalPartition;
 
-/// Begin the keys of what users edit.
-const EDITED: [&str; 2] = [UNIT_PREFIX, "silence/"];
+/// The key prefixes of the records that users edit, and of the holders of rule files. Without the holders, a node would
+/// delete the groups of a file that only a lost node had.
+const EDITED: [&str; 3] = [UNIT_PREFIX, "silence/", "holder/"];
 
 const RECORDS_PER_WRITE: usize = WRITE_BYTES_MAX / VALUE_BYTES_MAX / 2;
 
@@ -38,7 +40,7 @@ struct StoredEdits {
     revision: Option<u64>,
 }
 
-/// The records that users edit, by key.
+/// The records below [`EDITED`], by key.
 pub(super) fn edited_records(local: &LocalPartition) -> BTreeMap<Arc<str>, Record> {
     local.group.machine().records(|map, _| {
         let records = EDITED.into_iter().flat_map(|prefix| map.below(prefix));
@@ -119,8 +121,17 @@ impl StoredEdits {
         }
         let mut edits = Vec::new();
         for (key, value) in &self.values {
-            if value.is_some() && !current.contains_key(&**key) && !opened.keys.contains(&**key) {
-                edits.push((Condition { key: key.clone(), revision: 0 }, value.clone()));
+            let Some(value) = value else { continue };
+            // A ruler writes the placeholder with a tenant's first alert or silence, which is not an edit by a user.
+            let is_replaced = |it: &Record| {
+                it.revision > opened.revision
+                    && it.value == UNCONFIGURED_RECORD
+                    && it.value != *value
+            };
+            let record = current.get(&**key);
+            if record.is_none_or(is_replaced) && !opened.keys.contains(&**key) {
+                let revision = record.map_or(0, |it| it.revision);
+                edits.push((Condition { key: key.clone(), revision }, Some(value.clone())));
             }
         }
         for Record { key, value, revision } in current.values() {
@@ -177,5 +188,24 @@ mod tests {
         assert_eq!(lost(Some(20)), ["created true", "changed true", "deleted false"]);
         assert_eq!(lost(None), ["created true"]);
         assert_eq!(lost(Some(10)), [""; 0]);
+    }
+
+    #[test]
+    fn a_stored_configuration_replaces_a_new_placeholder() {
+        let lost = |current: &'static [u8], stored: Option<&'static [u8]>, was_opened: bool| {
+            let key = Arc::<str>::from("unit/notify/a");
+            let keys = was_opened.then(|| Arc::clone(&key)).into_iter().collect();
+            let opened = OpenedLogs { revision: 10, keys, ..OpenedLogs::default() };
+            let values = [(key.to_string(), stored.map(Bytes::from_static))].into();
+            let record = Record { key: Arc::clone(&key), value: current.into(), revision: 11 };
+            StoredEdits { values, revision: Some(20) }.lost(&opened, &[(key, record)].into())
+        };
+        let condition = Condition { key: "unit/notify/a".to_owned(), revision: 11 };
+        let replaced = (condition, Some(Bytes::from("stored")));
+        assert_eq!(lost(UNCONFIGURED_RECORD, Some(b"stored"), false), [replaced]);
+        assert_eq!(lost(UNCONFIGURED_RECORD, Some(b"stored"), true), [], "a user deleted it");
+        assert_eq!(lost(UNCONFIGURED_RECORD, None, false), [], "the secrets key is missing");
+        assert_eq!(lost(UNCONFIGURED_RECORD, Some(UNCONFIGURED_RECORD), false), []);
+        assert_eq!(lost(b"uploaded", Some(b"stored"), false), []);
     }
 }

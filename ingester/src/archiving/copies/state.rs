@@ -199,7 +199,9 @@ fn pause_for(key: &str, bytes: u64) -> Option<Duration> {
     match key.split('/').next() {
         Some("owner") => None,
         Some("heartbeat" | "usage") => Some(Duration::MAX),
-        Some("unit" | "silence") => Some(Duration::from_secs(bytes / EDITS_BYTES_PER_SECOND)),
+        Some("unit" | "silence" | "holder") => {
+            Some(Duration::from_secs(bytes / EDITS_BYTES_PER_SECOND))
+        }
         _ => Some(ALERTS_PAUSE.max(Duration::from_secs(bytes / ALERTS_BYTES_PER_SECOND))),
     }
 }
