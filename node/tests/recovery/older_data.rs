@@ -125,6 +125,51 @@ fn a_take_over_merges_copies_shipments_and_edits_and_a_crash_needs_no_recovery()
 
 #[test]
 #[ignore = "slow"]
+fn an_alertmanager_configuration_returns_after_two_starts_from_older_data() {
+    const PATH: &str = "/alerting/api/v1/alerts";
+    let site = Site::new();
+    let archive = site.path("archive");
+    let key = site.path("key");
+    fs::write(&key, "0123456789abcdef".repeat(4)).unwrap();
+    let variables = [
+        ("VARVE_ARCHIVE_URL", archive.as_str()),
+        ("VARVE_ARCHIVE_COPY_INTERVAL", "1s"),
+        ("VARVE_ARCHIVE_SECRETS_KEY_FILE", key.as_str()),
+    ];
+    let mut node = site.node("node", &variables);
+    node.start();
+    site.write(&node, "kept", 0..1);
+    site.await_copies(0);
+    node.kill();
+    let backup = site.path("backup");
+    copy_directory(&node.data, &backup);
+    node.start();
+    let url = format!("{}{PATH}", node.url());
+    let body = "alertmanager_config: '{route: {receiver: on-call}, receivers: [{name: on-call}]}'";
+    eventually("the upload", || ureq::post(&url).send(body).map_err(|error| error.to_string()));
+    silence(&node, "lost");
+    let flags = ["--archive.url", &archive, "--archive.secrets-key-file", &key];
+    node.await_that("a copy with the silence", || {
+        site.restore("unused", &flags).is_ok_and(|report| report["silences"] == 1)
+    });
+    node.kill();
+
+    fs::remove_dir_all(&node.data).unwrap();
+    fs::rename(&backup, &node.data).unwrap();
+    node.start();
+    // The first silence of a tenant without a configuration writes the placeholder.
+    silence(&node, "new");
+    node.await_archive("read-only");
+    node.kill();
+    node.start();
+    node.await_archive("read-only");
+    eventually("the take-over", || ask(&["archive", "take-over", "--archive.url", &archive]));
+    await_eq("the silences", &vec!["lost".to_owned(), "new".to_owned()], || silences(&node));
+    await_eq("the configuration", &true, || node.get(PATH).1.contains("on-call"));
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_majority_on_older_data_gets_the_lost_samples_and_silences_without_a_take_over() {
     let site = Site::new();
     let archive = site.path("archive");

@@ -2,6 +2,7 @@
 //! replaces the stored state. Alerts and notifications are left to the rulers.
 //!
 //! It is a three-way merge, whose base is the log at the node's start, or at the partition's recovery. Later edits stay.
+//! If that log cannot serve as the base, the merge only adds missing records and replaces placeholders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +37,7 @@ type LostEdit = (Condition, Option<Bytes>);
 struct StoredEdits {
     /// `None` for a secret that was left out, or cannot be decrypted.
     values: BTreeMap<String, Option<Bytes>>,
-    /// `None` if it cannot be compared with the log, so that it only adds records.
+    /// `None` if it cannot be compared with the log, so that it only adds records and replaces placeholders.
     revision: Option<u64>,
 }
 
@@ -68,9 +69,7 @@ impl Archiver {
         // A node that did not go back with the others has opened entries that the log no longer has.
         let has_base = !self.has_rewritten(local, opened.revision, stored.state.taken_ms);
         let revision = stored.state.revision.filter(|_| is_first_start && has_base);
-        let empty = OpenedLogs::default();
-        let base = if is_first_start && !has_base { &empty } else { opened };
-        self.merge_state(local, stored, base, revision).await
+        self.merge_state(local, stored, opened, revision).await
     }
 
     /// As [`Self::adopt_state`], for a log that has gone back to `base`. `revision` is as in [`StoredEdits`].
@@ -116,26 +115,28 @@ impl Archiver {
 impl StoredEdits {
     /// What to change in the `current` records of a log that was `opened` so.
     fn lost(&self, opened: &OpenedLogs, current: &BTreeMap<Arc<str>, Record>) -> Vec<LostEdit> {
-        if self.revision.is_some_and(|revision| revision <= opened.revision) {
-            return Vec::new();
-        }
+        let empty = OpenedLogs::default();
+        let base = match self.revision {
+            Some(revision) if revision <= opened.revision => return Vec::new(),
+            Some(_) => opened,
+            // The opened log may have had lost records, or a placeholder from an earlier start. Neither may count as a deletion.
+            None => &empty,
+        };
         let mut edits = Vec::new();
         for (key, value) in &self.values {
             let Some(value) = value else { continue };
             // A ruler writes the placeholder with a tenant's first alert or silence, which is not an edit by a user.
             let is_replaced = |it: &Record| {
-                it.revision > opened.revision
-                    && it.value == UNCONFIGURED_RECORD
-                    && it.value != *value
+                it.revision > base.revision && it.value == UNCONFIGURED_RECORD && it.value != *value
             };
             let record = current.get(&**key);
-            if record.is_none_or(is_replaced) && !opened.keys.contains(&**key) {
+            if record.is_none_or(is_replaced) && !base.keys.contains(&**key) {
                 let revision = record.map_or(0, |it| it.revision);
                 edits.push((Condition { key: key.clone(), revision }, Some(value.clone())));
             }
         }
         for Record { key, value, revision } in current.values() {
-            if self.revision.is_none() || *revision > opened.revision {
+            if self.revision.is_none() || *revision > base.revision {
                 continue;
             }
             let condition = Condition { key: key.to_string(), revision: *revision };
@@ -186,7 +187,7 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         assert_eq!(lost(Some(20)), ["created true", "changed true", "deleted false"]);
-        assert_eq!(lost(None), ["created true"]);
+        assert_eq!(lost(None), ["created true", "deleted here true"]);
         assert_eq!(lost(Some(10)), [""; 0]);
     }
 
@@ -207,5 +208,24 @@ mod tests {
         assert_eq!(lost(UNCONFIGURED_RECORD, None, false), [], "the secrets key is missing");
         assert_eq!(lost(UNCONFIGURED_RECORD, Some(UNCONFIGURED_RECORD), false), []);
         assert_eq!(lost(b"uploaded", Some(b"stored"), false), []);
+    }
+
+    #[test]
+    fn without_a_base_a_stored_configuration_replaces_any_placeholder() {
+        let key = Arc::<str>::from("unit/notify/a");
+        let keys = [Arc::clone(&key)].into();
+        let opened = OpenedLogs { revision: 10, keys, ..OpenedLogs::default() };
+        let value = Some(Bytes::from("stored"));
+        let values = [(key.to_string(), value.clone())].into();
+        let stored = StoredEdits { values, revision: None };
+        for revision in [5, 11] {
+            let lost = |current: &'static [u8]| {
+                let record = Record { key: Arc::clone(&key), value: current.into(), revision };
+                stored.lost(&opened, &[(Arc::clone(&key), record)].into())
+            };
+            let condition = Condition { key: key.to_string(), revision };
+            assert_eq!(lost(UNCONFIGURED_RECORD), [(condition, value.clone())]);
+            assert_eq!(lost(b"uploaded"), []);
+        }
     }
 }
