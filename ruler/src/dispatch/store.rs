@@ -14,6 +14,7 @@ use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 use tracing::{error, warn};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::alert_memory::AlertMemory;
 use super::renewals::RenewalRecord;
@@ -49,7 +50,7 @@ pub(crate) struct AlertStore {
     tenants: RwLock<BTreeMap<TenantId, Arc<Tenant>>>,
     /// The last one that has arrived; `None` until all records have.
     revision: watch::Sender<Option<u64>>,
-    /// Counts how often all records have arrived anew. They do after a recovery, which may have lost some.
+    /// The number of times that all records were reloaded, as after an outage or a recovery. A recovery may have lost records.
     pub(crate) reloads: watch::Sender<u64>,
     /// What holds for tenants without a configuration.
     unconfigured: Arc<Routing>,
@@ -87,7 +88,7 @@ pub(crate) struct Tenant {
     pub(super) posts: watch::Sender<()>,
 }
 
-/// The revisions of the records that have arrived, by key.
+/// The [`version`] of each record that has arrived, by key.
 type Known = HashMap<Arc<str>, u64>;
 
 impl AlertStore {
@@ -251,7 +252,7 @@ impl AlertStore {
                 self.reloads.send_modify(|count| *count += 1);
                 let there: HashSet<&str> = records.iter().map(|record| &*record.key).collect();
                 let gone = known.keys().filter(|key| !there.contains(&***key)).cloned().collect();
-                let is_new = |record: &Record| known.get(&record.key) != Some(&record.revision);
+                let is_new = |record: &Record| known.get(&record.key) != Some(&version(record));
                 (records.into_iter().filter(is_new).collect(), gone, revision)
             }
         };
@@ -264,7 +265,7 @@ impl AlertStore {
         for record in puts {
             if let Some((kind, tenant)) = self.place_of(&record.key) {
                 self.put(kind, &tenant, &record);
-                known.insert(record.key, record.revision);
+                known.insert(Arc::clone(&record.key), version(&record));
                 changed.insert(tenant.id.clone(), tenant);
             }
         }
@@ -402,9 +403,47 @@ impl RecordKind {
     }
 }
 
+/// A hash of the revision and the value. The revision alone is not unique: a recovery reuses the revisions of lost writes.
+fn version(record: &Record) -> u64 {
+    xxh3_64_with_seed(&record.value, record.revision)
+}
+
 /// Reads the value of a record. One that cannot be read is as if it was not there.
 fn read<T: DeserializeOwned>(record: &Record) -> Option<T> {
     let key = &*record.key;
     let read = unpack(&record.value);
     read.inspect_err(|error| warn!(key, %error, "failed to read record; skipping it")).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use chassis::Context;
+    use cluster::records::MemoryRecords;
+    use serde_json::json;
+
+    use super::*;
+    use crate::records::packed::pack;
+    use crate::routing::delivery::Services;
+
+    #[tokio::test]
+    async fn a_reload_applies_a_record_that_has_the_revision_of_a_lost_one() {
+        let context = Context::system();
+        let clock = Arc::clone(&context.clock);
+        let services = Arc::new(Services::unreachable(context));
+        let records = Arc::new(MemoryRecords::default());
+        let store = AlertStore::new(Arc::default(), records, clock, services);
+        let tenant = TenantId::anonymous();
+        let mut known = Known::new();
+        let mut reload = |name: &str| {
+            let text = format!("{{route: {{receiver: {name}}}, receivers: [{{name: {name}}}]}}");
+            let key = RecordKind::Notify.key(&tenant, &[]).into();
+            let records = vec![Record { key, value: pack(&json!({"text": text})), revision: 7 }];
+            store.apply(RecordEvent::All(RecordSet { records, revision: 7 }), &mut known);
+            Arc::clone(&store.tenant(&tenant).alerts.read().routing)
+        };
+        assert!(reload("lost").record.text.contains("lost"));
+        let routing = reload("current");
+        assert!(routing.record.text.contains("current"), "{}", routing.record.text);
+        assert!(Arc::ptr_eq(&reload("current"), &routing), "an unchanged record is skipped");
+    }
 }

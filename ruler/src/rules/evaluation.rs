@@ -52,6 +52,8 @@ pub(crate) struct RuleState {
     pub(crate) error: Option<String>,
     /// Those of an alerting rule, those that have ended lately too.
     pub(crate) alerts: Arc<BTreeMap<Fingerprint, Alert>>,
+    /// Set when a write of alerts fails that may still have been committed. The group resets it.
+    pub(super) has_unconfirmed_write: bool,
     /// What it stored last.
     pub(crate) series: Arc<HashSet<Labels>>,
     /// The instant of the last result that this process has applied to its alerts.
@@ -146,6 +148,13 @@ impl RuleState {
                 None => alerts.remove(fingerprint),
             };
         }
+    }
+
+    /// Applies the alerts of a write that was not acknowledged. They become due for external Alertmanagers, which may have
+    /// received the previous state after the change.
+    pub(super) fn adopt_recorded(&mut self, alerts: BTreeMap<Fingerprint, Alert>) {
+        self.told_ms.lock().retain(|fingerprint, _| !alerts.contains_key(fingerprint));
+        Arc::make_mut(&mut self.alerts).extend(alerts);
     }
 
     /// The highest state of its alerts; `None` before the first evaluation.
@@ -348,6 +357,7 @@ impl RuleEvaluation<'_> {
                 Ok(_) => written += changes,
                 Err(RecordWriteError::Failed(failure)) => {
                     state.adopt(evaluated, &evaluated.changed[..written]);
+                    state.has_unconfirmed_write = !failure.is(FailureCause::RecordLimit);
                     return Err(failure.into());
                 }
                 Err(RecordWriteError::Refused(_)) => {
@@ -446,6 +456,22 @@ mod tests {
     use model::TenantId;
 
     use super::*;
+
+    #[test]
+    fn only_adopted_alerts_become_due_for_external_alertmanagers() {
+        let [adopted, other] = ["a", "b"].map(|job| {
+            let pending = Alert::pending(Labels::from_pairs([("job", job)]), 0);
+            Alert { state: AlertState::Firing, fired_at_ms: Some(0), ..pending }
+        });
+        let mut state = RuleState::of_alerts([(other.fingerprint(), other.clone())].into());
+        state.told_ms.lock().extend([(adopted.fingerprint(), 0), (other.fingerprint(), 0)]);
+        state.adopt_recorded([(adopted.fingerprint(), adopted.clone())].into());
+        let is_due = [adopted.fingerprint(), other.fingerprint()].map(|fingerprint| {
+            let sent_ms = state.told_ms.lock().get(&fingerprint).copied();
+            state.alerts[&fingerprint].is_due(sent_ms, 1_000, 60_000)
+        });
+        assert_eq!(is_due, [true, false]);
+    }
 
     #[test]
     fn the_alerts_of_a_storm_are_deleted_in_writes_that_are_not_too_large() {

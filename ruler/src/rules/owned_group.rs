@@ -4,6 +4,8 @@
 //! have a sample at one of the group's instants. Whatever is not renewed then ends. The same happens to what rules have left
 //! that are no longer in the group.
 
+mod reconciliation;
+
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,7 +16,7 @@ use alerting::group::Rule;
 use alerting::outage::is_watchdog;
 use alerting::posted_alert::Fingerprint;
 use alerting::record_key::parts;
-use cluster::records::{Fence, Record, RecordWrite, RecordWriteError};
+use cluster::records::{Fence, Record};
 use model::labels::METRIC_NAME;
 use model::{Failure, Labels, LabelsBuilder, TimestampMs};
 use parking_lot::Mutex;
@@ -25,8 +27,7 @@ use tracing::{info, warn};
 
 use crate::book::HeldGroup;
 use crate::offload::offload;
-use crate::records::packed::{pack, unpack};
-use crate::records::split_writes;
+use crate::records::packed::unpack;
 use crate::rules::RuleRunner;
 use crate::rules::evaluation::{EvaluationFailure, RuleEvaluation, RuleState};
 use crate::rules::metrics::GroupCounters;
@@ -55,6 +56,8 @@ pub(crate) struct GroupState {
     leftovers: Leftovers,
     /// The alert store's number of reloads when the alerts were last compared with their records.
     reloads: u64,
+    /// The evaluation instant of the earliest failed write that may have been committed.
+    unconfirmed_since_ms: Option<TimestampMs>,
 }
 
 /// What rules have left that are no longer there, or a former owner has.
@@ -76,6 +79,7 @@ impl OwnedGroup {
             took: Duration::ZERO,
             leftovers: Leftovers::default(),
             reloads: 0,
+            unconfirmed_since_ms: None,
         };
         Self {
             fence: Fence { unit: Arc::clone(&group.unit), term },
@@ -103,7 +107,7 @@ impl OwnedGroup {
             self.counters.failures.inc_by(group.rule_keys.len() as u64);
             return;
         }
-        if let Err(error) = self.repeat_lost_writes(runner).await {
+        if let Err(error) = self.reconcile_alerts(runner).await {
             warn!(group = %group.id, %error, "failed to check the recorded alerts");
         }
         for batch in &group.batches {
@@ -155,28 +159,6 @@ impl OwnedGroup {
         Ok(())
     }
 
-    /// Corrects the records of the alerts if a recovery may have lost writes. An evaluation writes only changes, so receivers
-    /// would otherwise never be notified of a lost one.
-    async fn repeat_lost_writes(&self, runner: &RuleRunner) -> Result<(), EvaluationFailure> {
-        let reloads = *runner.alerts.reloads.borrow();
-        if self.state.lock().reloads == reloads {
-            return Ok(());
-        }
-        let state = self.state();
-        let records = runner.records.read(&state.group.id.alerts()).await?.records;
-        let items = records.len() + state.alerts().map(|(_, it)| it.len()).sum::<usize>();
-        for write in offload(items, move || state.lost_writes(&records)).await? {
-            let write = RecordWrite { fence: Some(self.fence.clone()), ..write };
-            match runner.records.write(write).await {
-                Ok(_) => {}
-                Err(RecordWriteError::Failed(failure)) => return Err(failure.into()),
-                Err(RecordWriteError::Refused(_)) => return Err(EvaluationFailure::NotOwned),
-            }
-        }
-        self.state.lock().reloads = reloads;
-        Ok(())
-    }
-
     /// Evaluates independent rules concurrently. `false` if the group has another owner, or the runtime is shutting down.
     async fn evaluate_batch(
         self: &Arc<Self>,
@@ -220,7 +202,11 @@ impl OwnedGroup {
         }
         self.counters.evaluations.inc();
         self.counters.failures.inc_by(u64::from(rule.error.is_some()));
-        self.state.lock().rules[index] = rule;
+        let mut state = self.state.lock();
+        if std::mem::take(&mut rule.has_unconfirmed_write) {
+            state.unconfirmed_since_ms.get_or_insert(evaluation.at_ms);
+        }
+        state.rules[index] = rule;
         true
     }
 
@@ -234,8 +220,12 @@ impl OwnedGroup {
             (state.rules.clone(), state.leftovers.clone())
         };
         leftovers.end_series(evaluation, &rules).await;
-        leftovers.end_alerts(evaluation).await;
-        self.state.lock().leftovers = leftovers;
+        let is_confirmed = leftovers.end_alerts(evaluation).await;
+        let mut state = self.state.lock();
+        if !is_confirmed {
+            state.unconfirmed_since_ms.get_or_insert(evaluation.at_ms);
+        }
+        state.leftovers = leftovers;
     }
 }
 
@@ -267,32 +257,6 @@ impl GroupState {
         }
     }
 
-    /// The alerts by the keys of their rules, including removed rules.
-    fn alerts(&self) -> impl Iterator<Item = (&String, &BTreeMap<Fingerprint, Alert>)> {
-        let current = self.rules.iter().map(|rule| &*rule.alerts);
-        self.group.rule_keys.iter().zip(current).chain(&self.leftovers.alerts)
-    }
-
-    /// The writes that make `records` agree with the alerts of the group.
-    fn lost_writes(&self, records: &[Record]) -> Vec<RecordWrite> {
-        let decoded = records.iter().filter_map(|it| Some((&*it.key, unpack(&it.value).ok()?)));
-        let mut recorded: BTreeMap<&str, Alert> = decoded.collect();
-        // The value of an alert changes without a write.
-        let version = |alert: &Alert| (alert.state, alert.recorded_at_ms);
-        let mut puts = Vec::new();
-        for (rule_key, alerts) in self.alerts() {
-            for (fingerprint, alert) in alerts {
-                let key = self.group.id.alert(rule_key, *fingerprint);
-                if recorded.remove(key.as_str()).is_none_or(|it| version(&it) != version(alert)) {
-                    puts.push((key, Some(pack(alert)), None));
-                }
-            }
-        }
-        // Deletions come first, because the new records may need their room.
-        let deletes = recorded.into_keys().map(|key| (key.to_owned(), None, None));
-        split_writes(deletes.chain(puts))
-    }
-
     /// All series that the group has stored last.
     pub(crate) fn series(&self) -> HashSet<Labels> {
         let series = self.rules.iter().flat_map(|rule| rule.series.iter());
@@ -305,20 +269,23 @@ impl Leftovers {
         self.alerts.is_empty() && self.series.is_empty()
     }
 
-    /// Ends the alerts when those of Prometheus would expire. A rule that was only moved has its own by then.
-    async fn end_alerts(&mut self, evaluation: &RuleEvaluation<'_>) {
+    /// Ends the alerts when those of Prometheus would expire. A rule that was only moved has its own by then. Returns `false`
+    /// if a write has failed.
+    async fn end_alerts(&mut self, evaluation: &RuleEvaluation<'_>) -> bool {
         let RuleEvaluation { runner, group, at_ms, .. } = *evaluation;
         if self.alerts.is_empty()
             || at_ms < *self.due_ms.get_or_insert(at_ms + runner.expiry_ms(group))
         {
-            return;
+            return true;
         }
         self.due_ms = None;
+        let mut is_confirmed = true;
         for (rule_key, known) in &mut self.alerts {
             let mut state = RuleState::of_alerts(known.clone());
             match evaluation.resolve_all(rule_key, &mut state).await {
                 Ok(()) => *known = Arc::unwrap_or_clone(state.alerts),
                 Err(error) => {
+                    is_confirmed = false;
                     let group = group.id.to_string();
                     warn!(group, rule_key, %error, "cannot resolve alerts of a removed rule yet");
                 }
@@ -327,6 +294,7 @@ impl Leftovers {
         self.alerts.retain(|_, known| !known.is_empty());
         let ended = self.alerts.values().flat_map(BTreeMap::values).cloned().collect();
         send_resolved(runner, &group.id.tenant, ended).await;
+        is_confirmed
     }
 
     /// Ends the series that none of the rules has by now.

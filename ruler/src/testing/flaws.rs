@@ -45,6 +45,8 @@ pub(crate) enum Flaw {
     NeedsLease,
     /// Writes of records whose keys begin so never complete, although the lease is fresh.
     Hangs(&'static str),
+    /// Writes of records with this key prefix are committed, but report a failure.
+    Unacknowledged(&'static str),
     /// This ruler owns nothing.
     OwnsNothing,
     /// A receiver is notified once the one before it has answered.
@@ -125,6 +127,12 @@ impl Records for FlawedRecords {
                 }
                 Flaw::Hangs(kind) if write.puts.iter().any(|(key, _)| key.starts_with(kind)) => {
                     std::future::pending::<()>().await;
+                }
+                Flaw::Unacknowledged(kind)
+                    if write.puts.iter().any(|(key, _)| key.starts_with(kind)) =>
+                {
+                    self.records.write(write).await?;
+                    return Err(RecordWriteError::Failed(contended("a record")));
                 }
                 Flaw::NoFences => write.fence = None,
                 Flaw::NoStarts => {

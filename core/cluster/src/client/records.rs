@@ -14,6 +14,7 @@ use model::records::RecordRefusal;
 use model::{Failure, FailureKind, PartitionId};
 use proto::questions::{AskReply, AskRequest};
 use proto::records as pb;
+use tokio::time::Instant;
 use tonic::Status;
 use tracing::debug;
 
@@ -36,6 +37,11 @@ pub const LEASE_TIME: Duration = Duration::from_secs(3);
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a leader may say nothing. It says something every second.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// After this long without a message, a follower reloads all records. The cluster may have started from older data in the
+/// meantime, and reused the follower's revision. A leader change normally takes less time.
+const RELOAD_AFTER: Duration = Duration::from_secs(5);
+/// The longest wait for one event, which may contain all records.
+const EVENT_TIMEOUT_MAX: Duration = Duration::from_secs(120);
 
 /// News of records, as a node tells them. Without any, it says so every second by an event that changes nothing.
 pub type RecordNews = BoxStream<'static, Result<RecordEvent, Failure>>;
@@ -84,11 +90,15 @@ pub trait RecordsNode: Debug + Send + Sync + 'static {
 #[derive(Debug, Clone)]
 pub struct RecordsClient(pub(super) Cluster);
 
-/// Somebody who follows records from one leader to the next.
+/// Follows records across leader changes.
 struct Follower {
     client: RecordsClient,
     prefix: Arc<str>,
     known: Option<u64>,
+    /// When the last message arrived.
+    received_at: Instant,
+    /// The wait for the next event. It doubles after each timeout, so that a large event arrives eventually.
+    timeout: Duration,
     news: Option<RecordNews>,
 }
 
@@ -139,7 +149,14 @@ impl Records for RecordsClient {
 
     fn follow(&self, prefix: &str) -> BoxStream<'static, RecordEvent> {
         let (client, prefix) = (self.clone(), prefix.into());
-        let follower = Follower { client, prefix, known: None, news: None };
+        let follower = Follower {
+            client,
+            prefix,
+            known: None,
+            received_at: Instant::now(),
+            timeout: SILENCE_MAX,
+            news: None,
+        };
         let events = stream::unfold(follower, async |mut follower| {
             let event = follower.next().await;
             Some((event, follower))
@@ -173,19 +190,28 @@ impl Follower {
         }
     }
 
-    /// What the leader says next. Whoever is silent, or breaks off, is left.
+    /// The next event from the leader. After a timeout or a failure, the next call opens a new stream.
     async fn hear(&mut self) -> Result<RecordEvent, Failure> {
         let mut news = match self.news.take() {
             Some(news) => news,
             None => {
-                let (prefix, known) = (&*self.prefix, self.known);
-                let call =
-                    |node: Arc<dyn RecordsNode>| async move { node.follow(prefix, known).await };
+                let prefix = &*self.prefix;
+                let known = self.known;
+                let received_at = self.received_at;
+                let call = |node: Arc<dyn RecordsNode>| async move {
+                    let known = known.filter(|_| received_at.elapsed() < RELOAD_AFTER);
+                    node.follow(prefix, known).await
+                };
                 self.client.call(call).await?
             }
         };
-        let event = tokio::time::timeout(SILENCE_MAX, news.next()).await.ok().flatten();
-        let event = event.ok_or_else(|| lost("it stopped responding"))??;
+        let event = tokio::time::timeout(self.timeout, news.next()).await;
+        if event.is_err() {
+            self.timeout = (self.timeout * 2).min(EVENT_TIMEOUT_MAX);
+        }
+        let event = event.ok().flatten().ok_or_else(|| lost("it stopped responding"))??;
+        self.timeout = SILENCE_MAX;
+        self.received_at = Instant::now();
         self.news = Some(news);
         Ok(event)
     }

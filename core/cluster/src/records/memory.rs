@@ -70,7 +70,7 @@ impl MemoryRecords {
         self.0.is_fresh.store(is_fresh, Ordering::Relaxed);
     }
 
-    /// Loses the records below `prefix`, as a recovery can. Followers receive all remaining records anew.
+    /// Loses the records below `prefix`, as a recovery can. Followers reload the remaining records.
     pub fn lose(&self, prefix: &str) {
         let mut records = self.0.records.lock();
         let before = std::mem::take(&mut *records);

@@ -1,10 +1,11 @@
-//! A running ruler whose cluster loses its records.
+//! A running ruler whose cluster loses its records, or does not acknowledge writes.
 
 use cluster::records::{Record, RecordWrite, Records};
 
 use super::RULES;
 use crate::node_files::RulerSettings;
 use crate::routing::AlertmanagerFile;
+use crate::testing::flaws::Flaw;
 use crate::testing::{RulerSite, settings_of};
 
 #[tokio::test(start_paused = true)]
@@ -82,4 +83,105 @@ async fn a_reload_that_loses_nothing_writes_no_alert() {
     site.records.lose("nothing/");
     site.at(210).await;
     assert_eq!(alert_records(&site).await, before, "the alert of a removed rule expires later");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_whose_lost_alerts_do_not_fit_does_not_block_a_smaller_one() {
+    let rules =
+        "groups: [{name: g, rules: [{alert: Storm, expr: up}, {alert: Down, expr: vector(1)}]}]";
+    let site = RulerSite::start_with(rules, &[Flaw::HasRoomFor(4, "alert/")]);
+    for series in ["up a", "up b", "up c"] {
+        site.samples.add(series, 0, 2000, 0.0);
+    }
+    site.at(40).await;
+    let lost = alert_records(&site).await;
+    assert_eq!(lost.len(), 4);
+    // With this record, either rule has room, but not both.
+    let other = Record { key: "alert/other".into(), ..lost[0].clone() };
+    roll_back(&site, &[other]).await;
+    site.at(70).await;
+    assert!(is_dispatched(&site).await);
+    assert_eq!(alert_records(&site).await.len(), 2);
+
+    let deletes = vec!["alert/other".to_owned()];
+    site.records.write(RecordWrite { deletes, ..RecordWrite::default() }).await.unwrap();
+    site.at(100).await;
+    assert_eq!(alert_records(&site).await.len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_changes_are_recorded_although_a_lost_alert_of_the_rule_does_not_fit() {
+    let rules = "groups: [{name: g, rules: [{alert: Down, expr: up, for: 1m}]}]";
+    let site = RulerSite::start_with(rules, &[Flaw::HasRoomFor(3, "alert/")]);
+    for series in ["up a", "up b", "up c"] {
+        site.samples.add(series, 0, 2000, 0.0);
+    }
+    site.at(40).await;
+    let mut pending = alert_records(&site).await;
+    assert_eq!(pending.len(), 3);
+    site.at(130).await;
+    // This takes the room of the first alert.
+    pending[0].key = "alert/other".into();
+    roll_back(&site, &pending).await;
+    site.at(160).await;
+    assert!(is_dispatched(&site).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reload_keeps_a_firing_alert_whose_write_was_not_acknowledged() {
+    let rules = "groups: [{name: g, rules: [{alert: Down, expr: up}]}]";
+    let site = RulerSite::start_with(rules, &[Flaw::Unacknowledged("alert/")]);
+    site.samples.add("up a", 0, 2000, 0.0);
+    site.at(30).await;
+    let written = alert_records(&site).await;
+    assert_eq!(written.len(), 1);
+    site.samples.fail(Some("no quorum"));
+    site.records.lose("nothing/");
+    site.at(400).await;
+    assert_eq!(alert_records(&site).await, written);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_alert_follows_its_rule_although_no_write_is_acknowledged() {
+    let rules = "groups: [{name: g, rules: [{alert: Down, expr: up == 0}]}]";
+    let site = RulerSite::start_with(rules, &[Flaw::Unacknowledged("alert/")]);
+    // Each value is evaluated once.
+    for (start_s, is_down) in [(0_u8, true), (30, false), (60, true), (90, false)] {
+        site.samples.add("up a", start_s.into(), (start_s + 29).into(), f64::from(!is_down));
+        site.at((start_s + 30).into()).await;
+        assert_eq!(is_dispatched(&site).await, is_down, "after {start_s} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unacknowledged_alert_of_a_removed_rule_ends_once() {
+    let rules = "groups: [{name: g, rules: [{alert: Down, expr: vector(1)}]}]";
+    let site = RulerSite::start_with(rules, &[Flaw::Unacknowledged("alert/")]);
+    site.at(30).await;
+    site.reload("groups: [{name: g, rules: [{alert: Other, expr: missing}]}]");
+    let mut states = Vec::new();
+    for at_s in (60..900).step_by(30) {
+        site.records.lose("nothing/");
+        site.at(at_s).await;
+        states.push(is_dispatched(&site).await);
+    }
+    states.dedup();
+    assert_eq!(states, [true, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_alert_returns_although_a_later_write_and_the_query_of_its_rule_fail() {
+    let rules = "groups: [{name: g, rules: [{alert: Down, expr: up}]}]";
+    let site = RulerSite::start_with(rules, &[Flaw::Unacknowledged("alert/")]);
+    site.samples.add("up a", 0, 2000, 0.0);
+    site.samples.add("up b", 60, 2000, 0.0);
+    site.at(40).await;
+    // The next ruler reads the first alert from its record, and fails to write the second.
+    let site = site.restart(rules);
+    site.at(90).await;
+    assert_eq!(alert_records(&site).await.len(), 2);
+    site.samples.fail(Some("no quorum"));
+    roll_back(&site, &[]).await;
+    site.at(120).await;
+    assert!(is_dispatched(&site).await);
 }

@@ -6,7 +6,7 @@ use chassis::problems::ProblemKind;
 use futures::FutureExt;
 use futures::stream::{self, BoxStream, StreamExt};
 use model::clock::ManualClock;
-use model::records::RecordRefusal;
+use model::records::{RecordMap, RecordRefusal};
 use model::{FailureKind, RegionMap};
 use promql::fragment::Fragment;
 use proto::questions::{AskReply, AskRequest, Question};
@@ -17,7 +17,7 @@ use crate::client::name_clash::CLASH_TIME;
 use crate::client::node::{IndexAnswer, IndexQuery, IngesterNode, NodeError, ReadScope};
 use crate::client::records::RecordNews;
 use crate::client::{AppendAck, CachedSteps, Destination, FragmentStream};
-use crate::records::{RecordSet, RecordWrite};
+use crate::records::{RecordEvent, RecordSet, RecordWrite, Records};
 use crate::{ClusterClient, RoutingTable, RoutingTableWatch};
 
 /// What a test hears and says as the leader.
@@ -47,8 +47,15 @@ impl RecordsNode for Leader {
         unused()
     }
 
-    async fn follow(&self, _: &str, _: Option<u64>) -> Result<RecordNews, NodeError> {
-        unused()
+    /// Sends one event with a new record, and ends the stream. The records below `large/` take five seconds to arrive.
+    async fn follow(&self, prefix: &str, known: Option<u64>) -> Result<RecordNews, NodeError> {
+        let revision = known.unwrap_or_default() + 1;
+        let puts = vec![(format!("{prefix}{revision}"), Bytes::new())];
+        let mut records = RecordMap::default();
+        records.apply(revision, RecordWrite { puts, ..RecordWrite::default() }).unwrap();
+        let event = records.news(prefix, known, revision).unwrap();
+        let delay = Duration::from_secs(if prefix == "large/" { 5 } else { 0 });
+        Ok(stream::once(tokio::time::sleep(delay).map(|()| Ok(event))).boxed())
     }
 
     async fn lease(
@@ -128,12 +135,16 @@ fn start_in(
     context: &Context,
     is_name_taken: Arc<AtomicBool>,
 ) -> (Arc<RulerMembership>, Receiver<Conversation>) {
+    let (client, conversations) = connect(is_name_taken);
+    (RulerMembership::start(&"a".into(), &client, context), conversations)
+}
+
+fn connect(is_name_taken: Arc<AtomicBool>) -> (RecordsClient, Receiver<Conversation>) {
     let (sender, conversations) = mpsc::channel(9);
     let leader = Leader { conversations: sender, is_name_taken };
     let routes = RoutingTable { regions: RegionMap::even(1, 1), partitions: Vec::new() };
     let routes = RoutingTableWatch::new(routes);
-    let client = ClusterClient::of_one(routes, Arc::new(leader)).records();
-    (RulerMembership::start(&"a".into(), &client, context), conversations)
+    (ClusterClient::of_one(routes, Arc::new(leader)).records(), conversations)
 }
 
 fn list(number: u64, terms: &[u64]) -> Option<pb::UnitList> {
@@ -267,4 +278,24 @@ async fn rulers_answer_each_other() {
     assert_eq!((names, &answers[0].1), (vec!["b", "c"], &Ok(Bytes::from("?"))));
     let failure = answers[1].1.as_ref().unwrap_err();
     assert_eq!(failure.message, "ruler c did not report its rules: it is starting");
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_records_are_reloaded_after_an_outage_but_not_after_a_leader_change() {
+    let (client, _conversations) = connect(Arc::default());
+    let mut events = client.follow("alert/");
+    let mut reloads = Vec::new();
+    for gap_s in [0, 3, 3, 6, 0] {
+        tokio::time::advance(Duration::from_secs(gap_s)).await;
+        reloads.push(matches!(events.next().await.unwrap(), RecordEvent::All(_)));
+    }
+    assert_eq!(reloads, [true, false, false, true, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_are_loaded_although_that_takes_longer_than_a_leader_may_be_silent() {
+    let (client, _conversations) = connect(Arc::default());
+    let mut events = client.follow("large/");
+    let event = tokio::time::timeout(Duration::from_secs(15), events.next()).await;
+    assert!(matches!(event, Ok(Some(RecordEvent::All(_)))), "{event:?}");
 }
