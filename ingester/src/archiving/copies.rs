@@ -14,6 +14,7 @@ mod recovery;
 mod samples;
 mod state;
 pub(crate) mod status;
+mod unread_secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -41,6 +42,7 @@ use self::last_copy::CopyRole;
 use self::recovery::OpenedLogs;
 use self::samples::PreviousCopy;
 use self::status::{CopyStatus, Subject};
+use self::unread_secrets::UnreadSecrets;
 use crate::archiving::Archiver;
 use crate::partitions::LocalPartition;
 
@@ -61,6 +63,8 @@ pub(crate) struct NodeCopies {
     opened: OnceLock<OpenedLogs>,
     /// Whether the stored state may have edits that the log of partition 0 has lost.
     may_lack_edits: AtomicBool,
+    /// Set by a merge, until the next copy of the state.
+    unread_secrets: Mutex<Option<UnreadSecrets>>,
     /// Set until the orphans are merged.
     recovery: ProblemHandle,
     /// Whether the node is still trying to get a shared archive, and the lease to write to it.
@@ -114,6 +118,7 @@ impl NodeCopies {
             previous_start_ms: AtomicI64::new(i64::MIN),
             opened: OnceLock::new(),
             may_lack_edits: AtomicBool::new(false),
+            unread_secrets: Mutex::default(),
             recovery: context.problems.handle(ProblemKind::RecoveryInProgress).logged(),
             awaits_archive: AtomicBool::new(false),
             running: Mutex::default(),

@@ -10,6 +10,9 @@ use testkit::wait::{await_eq, eventually};
 
 use crate::{SERIES, Site, count, has_problem, silence, silences};
 
+const CONFIGURATION_PATH: &str = "/alerting/api/v1/alerts";
+const KEY_VARIABLE: &str = "VARVE_ARCHIVE_SECRETS_KEY_FILE";
+
 fn rule_groups(node: &Varve) -> [bool; 2] {
     let (_, text) = node.get("/config/v1/rules");
     ["earlier", "later"].map(|name| text.contains(name))
@@ -123,18 +126,15 @@ fn a_take_over_merges_copies_shipments_and_edits_and_a_crash_needs_no_recovery()
     await_eq("the silences", &vec!["lost".to_owned(), "new".to_owned()], || silences(&node));
 }
 
-#[test]
-#[ignore = "slow"]
-fn an_alertmanager_configuration_returns_after_two_starts_from_older_data() {
-    const PATH: &str = "/alerting/api/v1/alerts";
-    let site = Site::new();
+/// A stopped node on a backup. Only its archive has the receiver `on-call` and the silence `lost`.
+fn node_with_a_lost_configuration(site: &Site) -> Varve {
     let archive = site.path("archive");
     let key = site.path("key");
-    fs::write(&key, "0123456789abcdef".repeat(4)).unwrap();
+    fs::write(&key, "0123456789abcdef".repeat(4)).expect("there is room");
     let variables = [
         ("VARVE_ARCHIVE_URL", archive.as_str()),
         ("VARVE_ARCHIVE_COPY_INTERVAL", "1s"),
-        ("VARVE_ARCHIVE_SECRETS_KEY_FILE", key.as_str()),
+        (KEY_VARIABLE, key.as_str()),
     ];
     let mut node = site.node("node", &variables);
     node.start();
@@ -144,7 +144,7 @@ fn an_alertmanager_configuration_returns_after_two_starts_from_older_data() {
     let backup = site.path("backup");
     copy_directory(&node.data, &backup);
     node.start();
-    let url = format!("{}{PATH}", node.url());
+    let url = format!("{}{CONFIGURATION_PATH}", node.url());
     let body = "alertmanager_config: '{route: {receiver: on-call}, receivers: [{name: on-call}]}'";
     eventually("the upload", || ureq::post(&url).send(body).map_err(|error| error.to_string()));
     silence(&node, "lost");
@@ -154,8 +154,41 @@ fn an_alertmanager_configuration_returns_after_two_starts_from_older_data() {
     });
     node.kill();
 
-    fs::remove_dir_all(&node.data).unwrap();
-    fs::rename(&backup, &node.data).unwrap();
+    fs::remove_dir_all(&node.data).expect("the directory exists");
+    fs::rename(&backup, &node.data).expect("the backup exists");
+    node
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_alertmanager_configuration_returns_after_a_take_over_with_the_wrong_secrets_key() {
+    let site = Site::new();
+    let archive = site.path("archive");
+    let wrong_key = site.path("wrong-key");
+    fs::write(&wrong_key, "f".repeat(64)).unwrap();
+    let mut node = node_with_a_lost_configuration(&site).with_variable(KEY_VARIABLE, &wrong_key);
+    node.start();
+    node.await_archive("read-only");
+    eventually("the take-over", || ask(&["archive", "take-over", "--archive.url", &archive]));
+    await_eq("the silence", &vec!["lost".to_owned()], || silences(&node));
+    node.await_status("--archive.secrets-key-file");
+    // The log becomes longer than the one that was copied.
+    (0..100).for_each(|at| site.write(&node, &format!("other_{at}"), 0..1));
+    await_eq("the end of the recovery", &false, || has_problem(&node, "recovery_in_progress"));
+    node.stop();
+
+    let mut node = node.with_variable(KEY_VARIABLE, &site.path("key"));
+    node.start();
+    await_eq("the configuration", &true, || node.get(CONFIGURATION_PATH).1.contains("on-call"));
+    node.await_that("a new copy", || node.get("/api/v1/status/archive").1.contains("encrypted"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_alertmanager_configuration_returns_after_two_starts_from_older_data() {
+    let site = Site::new();
+    let archive = site.path("archive");
+    let mut node = node_with_a_lost_configuration(&site);
     node.start();
     // The first silence of a tenant without a configuration writes the placeholder.
     silence(&node, "new");
@@ -165,7 +198,7 @@ fn an_alertmanager_configuration_returns_after_two_starts_from_older_data() {
     node.await_archive("read-only");
     eventually("the take-over", || ask(&["archive", "take-over", "--archive.url", &archive]));
     await_eq("the silences", &vec!["lost".to_owned(), "new".to_owned()], || silences(&node));
-    await_eq("the configuration", &true, || node.get(PATH).1.contains("on-call"));
+    await_eq("the configuration", &true, || node.get(CONFIGURATION_PATH).1.contains("on-call"));
 }
 
 #[test]

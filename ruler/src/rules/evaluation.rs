@@ -150,8 +150,8 @@ impl RuleState {
         }
     }
 
-    /// Applies the alerts of a write that was not acknowledged. They become due for external Alertmanagers, which may have
-    /// received the previous state after the change.
+    /// Applies the alerts of a write that was not acknowledged. They become due for external Alertmanagers, because the failed
+    /// evaluation may have resent their previous state.
     pub(super) fn adopt_recorded(&mut self, alerts: BTreeMap<Fingerprint, Alert>) {
         self.told_ms.lock().retain(|fingerprint, _| !alerts.contains_key(fingerprint));
         Arc::make_mut(&mut self.alerts).extend(alerts);

@@ -20,6 +20,7 @@ use tracing::info;
 
 use super::copy_failure;
 use super::recovery::OpenedLogs;
+use super::unread_secrets::UnreadSecrets;
 use crate::archiving::Archiver;
 use crate::partitions::LocalPartition;
 
@@ -28,6 +29,9 @@ use crate::partitions::LocalPartition;
 const EDITED: [&str; 3] = [UNIT_PREFIX, "silence/", "holder/"];
 
 const RECORDS_PER_WRITE: usize = WRITE_BYTES_MAX / VALUE_BYTES_MAX / 2;
+
+/// The most rule groups and configurations that the log names after a merge.
+const LOGGED_UNITS_MAX: usize = 50;
 
 /// A record with its revision, and its new value; `None` deletes it.
 type LostEdit = (Condition, Option<Bytes>);
@@ -81,8 +85,10 @@ impl Archiver {
         revision: Option<u64>,
     ) -> Result<(), Failure> {
         let secrets = self.copies.secrets_key.as_ref().and_then(|key| stored.secrets(key).ok());
+        let may_be_newer = revision.is_none_or(|it| it > base.revision);
+        let has_unread_secrets = may_be_newer && secrets.is_none() && stored.has_secrets();
         let mut values: BTreeMap<_, _> =
-            stored.secret_keys.into_iter().map(|key| (key, None)).collect();
+            stored.secret_keys.iter().map(|key| (key.clone(), None)).collect();
         let known = stored.state.records.into_iter().chain(secrets.unwrap_or_default());
         values.extend(known.map(|(key, value)| (key, Some(value))));
         values.retain(|key, _| EDITED.iter().any(|prefix| key.starts_with(prefix)));
@@ -102,9 +108,16 @@ impl Archiver {
                 .map_err(NodeError::into_failure)?
                 .map_err(copy_failure)?;
         }
+        if has_unread_secrets {
+            *self.copies.unread_secrets.lock() = Some(UnreadSecrets::new(stored.secret_keys));
+        }
         if !edits.is_empty() {
+            let keys = edits.iter().map(|(condition, _)| condition.key.as_str());
+            let units = keys.filter_map(|key| key.strip_prefix(UNIT_PREFIX));
+            let including: Vec<&str> = units.take(LOGGED_UNITS_MAX).collect();
             info!(
                 records = edits.len(),
+                ?including,
                 "recovered newer rule groups, silences or Alertmanager configurations"
             );
         }

@@ -120,11 +120,16 @@ impl Archiver {
         entry: u64,
         taken_ms: TimestampMs,
     ) -> bool {
-        let (started_ms, now_ms) = (self.copies.started_ms, self.node.context.clock.now_ms());
+        // The previous process may have stopped before it had merged the copy.
+        let starts_ms =
+            [self.copies.previous_start_ms.load(Ordering::Relaxed), self.copies.started_ms];
+        let now_ms = self.node.context.clock.now_ms();
         // After a clock was ahead, terms stay in the future.
         local.group.elected_ms(entry).filter(|ms| *ms <= now_ms).is_some_and(|elected_ms| {
             elected_ms.saturating_sub(taken_ms) > TERM_LEAD_MS_MAX
-                || (taken_ms < started_ms && started_ms <= elected_ms)
+                || starts_ms
+                    .into_iter()
+                    .any(|start_ms| taken_ms < start_ms && start_ms <= elected_ms)
         })
     }
 

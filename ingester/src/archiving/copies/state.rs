@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use archive::copies::{ClusterState, SECRET_PREFIX, StateVersion, lineage};
+use chassis::problems::ProblemKind;
 use model::records::{OWNER_PREFIX, Record, RecordEvent, UNIT_PREFIX};
 use model::{Failure, PartitionId};
 use tokio::time::Instant;
@@ -43,8 +44,14 @@ pub(super) struct CopiedState {
 impl Copier {
     pub(super) async fn follow_state(&self, weak: &Weak<Archiver>, interval: Duration) {
         let (mut last, mut schedule) = (None::<CopiedState>, Schedule::at(Instant::now()));
+        let problem =
+            weak.upgrade().map(|it| it.node.context.problems.handle(ProblemKind::ConfigInvalid));
+        let Some(problem) = problem else { return };
         while let Some(archiver) = next_check(weak).await {
-            let Some(local) = archiver.node.partitions.get(HOME) else { continue };
+            let local = archiver.node.partitions.get(HOME);
+            let refusal = local.as_ref().and_then(|it| archiver.check_unread_secrets(it).err());
+            problem.report(refusal.map(|failure| failure.message.into_owned()));
+            let Some(local) = local else { continue };
             let Some(view) = LeaderView::of(&archiver, &local) else { continue };
             last.take_if(|last| last.view != view || last.features != features(&archiver));
             if let Some(last) = &mut last {
@@ -80,7 +87,9 @@ impl Copier {
         let may_lack_edits = &archiver.copies.may_lack_edits;
         let (is_suspect, is_first) =
             (may_lack_edits.load(Ordering::Relaxed), self.state_revision.lock().is_none());
-        if is_suspect || is_first {
+        // The copy that is kept for its secrets was merged already. A second merge would undo later deletions.
+        let is_merged = archiver.copies.unread_secrets.lock().is_some();
+        if is_suspect || (is_first && !is_merged) {
             // So that the first entry of this term is applied.
             if local.group.ensure_linearizable().await.is_err() {
                 return Ok(None);
@@ -135,6 +144,7 @@ impl Copier {
         version: StateVersion,
         taken_ms: i64,
     ) -> Result<Option<CopiedState>, Failure> {
+        archiver.check_unread_secrets(local)?;
         let at = Instant::now();
         let (mut records, revision): (Vec<Record>, u64) =
             local.group.machine().records(|map, revision| (map.below("").collect(), revision));
@@ -164,6 +174,7 @@ impl Copier {
             return Ok(None);
         };
         *self.state_revision.lock() = Some(revision);
+        *archiver.copies.unread_secrets.lock() = None;
         self.status.add_bytes(bytes);
         self.status.set_secrets(secrets);
         self.status.set_copied(Subject::State, taken_ms);

@@ -3,8 +3,8 @@
 //! An evaluation writes only changes, so a difference would stay, and receivers would not be notified of the correct state.
 //! A difference has one of two causes:
 //!
-//! - A write has timed out, but was committed. The group adopts its records at the next evaluation, as a new owner would. It
-//!   undoes its deletions, which that evaluation decides again.
+//! - A write has timed out, but was committed. Before the next evaluation, the group adopts the alerts that the write has
+//!   stored. It restores the records that the write has deleted, and the evaluation deletes them again if necessary.
 //! - A recovery has lost writes. The group repeats them.
 
 use std::collections::BTreeMap;
