@@ -72,7 +72,9 @@ fn a_survivor_that_was_behind_gets_the_samples_and_silences_that_it_missed_but_n
     await_eq("the samples", &(10 * SERIES), || count(survivor, "kept"));
     await_eq("the end of the recovery", &false, || has_problem(survivor, "recovery_in_progress"));
     assert_eq!(count(survivor, "deleted"), 0);
-    assert_eq!(silences(survivor), ["earlier", "later"]);
+    // The problem covers only samples. Another task merges the silences.
+    let expected = vec!["earlier".to_owned(), "later".to_owned()];
+    await_eq("the silences", &expected, || silences(survivor));
     varve(&["archive", "verify", "--archive.url", &archive]);
 }
 
