@@ -19,9 +19,12 @@ use testkit::clock::this_second_ms;
 use testkit::command::ask;
 use testkit::trio;
 use testkit::varve::Varve;
-use testkit::wait::await_eq;
+use testkit::wait::{await_eq, eventually};
 
 const HOUR_MS: i64 = 3_600_000;
+
+const CONFIGURATION_PATH: &str = "/alerting/api/v1/alerts";
+const KEY_VARIABLE: &str = "VARVE_ARCHIVE_SECRETS_KEY_FILE";
 
 /// Enough for every partition to have some.
 const SERIES: i64 = 12;
@@ -97,6 +100,13 @@ fn count(node: &Varve, metric: &str) -> i64 {
 fn has_problem(node: &Varve, kind: &str) -> bool {
     let (_, page) = node.get("/metrics");
     page.contains(&format!("varve_problem{{kind=\"{kind}\"}} 1"))
+}
+
+/// Uploads an Alertmanager configuration with the receiver `on-call`.
+fn upload_configuration(node: &Varve) {
+    let url = format!("{}{CONFIGURATION_PATH}", node.url());
+    let body = "alertmanager_config: '{route: {receiver: on-call}, receivers: [{name: on-call}]}'";
+    eventually("the upload", || ureq::post(&url).send(body).map_err(|error| error.to_string()));
 }
 
 fn silence(node: &Varve, comment: &str) {

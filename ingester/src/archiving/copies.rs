@@ -83,8 +83,8 @@ pub(crate) struct Copier {
     status: CopyStatus,
     /// Each is locked while its partition is copied.
     last: Mutex<BTreeMap<PartitionId, Arc<AsyncMutex<Option<PreviousCopy>>>>>,
-    /// The revision of the last copy of the state.
-    state_revision: Mutex<Option<u64>>,
+    /// The position in the log at which this copier last wrote the state.
+    written_state: Mutex<Option<state::LogPosition>>,
     /// Locked while a copy is planned, and during an incremental one.
     incremental: AsyncMutex<()>,
     /// Locked during a copy that may have hours of samples.
@@ -219,7 +219,7 @@ impl Copier {
             store,
             status,
             last: Mutex::default(),
-            state_revision: Mutex::default(),
+            written_state: Mutex::default(),
             incremental: AsyncMutex::default(),
             full: AsyncMutex::default(),
             started: Instant::now(),

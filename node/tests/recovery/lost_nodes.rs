@@ -8,9 +8,12 @@ use testkit::ports::free_address;
 use testkit::samples;
 use testkit::trio::start_together;
 use testkit::varve::Varve;
-use testkit::wait::await_eq;
+use testkit::wait::{await_eq, eventually};
 
-use crate::{SERIES, Site, count, silence, silences};
+use crate::{
+    CONFIGURATION_PATH, KEY_VARIABLE, SERIES, Site, count, has_problem, silence, silences,
+    upload_configuration,
+};
 
 const NO_ARCHIVE: (&str, &str) = ("VARVE_ARCHIVE_URL", "none");
 
@@ -208,6 +211,53 @@ fn recovery_copies_fill_a_partition_without_survivors() {
     await_eq("the samples", &(4 * SERIES), || count(node, "kept"));
     await_eq("the silence", &vec!["earlier".to_owned()], || silences(node));
     node.await_status("all is well");
+}
+
+/// Moves the only replica of partition 0 to `node`, unless it is there.
+fn move_partition_0_to(node: &Varve) {
+    eventually("the move", || {
+        let now = await_replicated(node);
+        let from = now.partitions[0].replicas[0].node.to_string();
+        let to = now.node.to_string();
+        if from == to {
+            return Ok(());
+        }
+        Err(node.command_output(&["cluster", "move", "0", "--from", &from, "--to", &to]))
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_former_leader_keeps_a_recovery_copy_that_it_cannot_decrypt() {
+    let site = Site::new();
+    let key = site.path("key");
+    std::fs::write(&key, "f".repeat(64)).unwrap();
+    let with_key = |mut node: Varve| {
+        node.stop();
+        node.with_variable(KEY_VARIABLE, &key)
+    };
+    let mut nodes = unreplicated_cluster(&site);
+    let last = with_key(nodes.remove(2)).started();
+    nodes.push(last);
+    // Each node writes a copy of the state. Only the third node has the key.
+    upload_configuration(&nodes[0]);
+    for node in &nodes[..2] {
+        move_partition_0_to(node);
+        node.await_log("recovery copies leave out Alertmanager configurations");
+    }
+    move_partition_0_to(&nodes[2]);
+    nodes[2].await_text("encrypted", || nodes[2].get("/api/v1/status/archive").1);
+
+    remove_node_of_partition_0(&mut nodes);
+    nodes[0].await_status("--archive.secrets-key-file");
+    for node in &nodes {
+        move_partition_0_to(node);
+        await_eq("the problem about the key", &true, || has_problem(node, "config_invalid"));
+    }
+
+    let mut nodes: Vec<Varve> = nodes.into_iter().map(with_key).collect();
+    start_together(&mut nodes);
+    await_eq("the configuration", &true, || nodes[0].get(CONFIGURATION_PATH).1.contains("on-call"));
 }
 
 #[test]

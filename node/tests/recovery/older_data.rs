@@ -8,10 +8,10 @@ use testkit::trio::start_together;
 use testkit::varve::Varve;
 use testkit::wait::{await_eq, eventually};
 
-use crate::{SERIES, Site, count, has_problem, silence, silences};
-
-const CONFIGURATION_PATH: &str = "/alerting/api/v1/alerts";
-const KEY_VARIABLE: &str = "VARVE_ARCHIVE_SECRETS_KEY_FILE";
+use crate::{
+    CONFIGURATION_PATH, KEY_VARIABLE, SERIES, Site, count, has_problem, silence, silences,
+    upload_configuration,
+};
 
 fn rule_groups(node: &Varve) -> [bool; 2] {
     let (_, text) = node.get("/config/v1/rules");
@@ -146,9 +146,7 @@ fn node_with_a_lost_configuration(site: &Site) -> Varve {
     let backup = site.path("backup");
     copy_directory(&node.data, &backup);
     node.start();
-    let url = format!("{}{CONFIGURATION_PATH}", node.url());
-    let body = "alertmanager_config: '{route: {receiver: on-call}, receivers: [{name: on-call}]}'";
-    eventually("the upload", || ureq::post(&url).send(body).map_err(|error| error.to_string()));
+    upload_configuration(&node);
     silence(&node, "lost");
     let flags = ["--archive.url", &archive, "--archive.secrets-key-file", &key];
     node.await_that("a copy with the silence", || {

@@ -109,7 +109,8 @@ impl Archiver {
                 .map_err(copy_failure)?;
         }
         if has_unread_secrets {
-            *self.copies.unread_secrets.lock() = Some(UnreadSecrets::new(stored.secret_keys));
+            let unread = UnreadSecrets::new(stored.secret_keys, stored.state.taken_ms);
+            *self.copies.unread_secrets.lock() = Some(unread);
         }
         if !edits.is_empty() {
             let keys = edits.iter().map(|(condition, _)| condition.key.as_str());

@@ -28,6 +28,13 @@ const ALERTS_BYTES_PER_SECOND: u64 = 256 << 10;
 /// The same while rules, silences or configurations change.
 const EDITS_BYTES_PER_SECOND: u64 = 8 << 20;
 
+/// The term and the revision at which a copy of the state was written.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LogPosition {
+    term: u64,
+    revision: u64,
+}
+
 /// The last copy of the state, and what has changed since.
 #[derive(Debug)]
 pub(super) struct CopiedState {
@@ -85,19 +92,20 @@ impl Copier {
         let Some(view) = LeaderView::of(archiver, local) else { return Ok(None) };
         let version = self.copies.next_state(lineage(view.log.generation)).await?;
         let may_lack_edits = &archiver.copies.may_lack_edits;
-        let (is_suspect, is_first) =
-            (may_lack_edits.load(Ordering::Relaxed), self.state_revision.lock().is_none());
-        // The copy that is kept for its secrets was merged already. A second merge would undo later deletions.
-        let is_merged = archiver.copies.unread_secrets.lock().is_some();
-        if is_suspect || (is_first && !is_merged) {
+        let is_suspect = may_lack_edits.load(Ordering::Relaxed);
+        // The log may have lost entries while another node was the leader.
+        let is_new_leader = self.written_state.lock().is_none_or(|it| it.term != view.term);
+        if is_suspect || is_new_leader {
             // So that the first entry of this term is applied.
             if local.group.ensure_linearizable().await.is_err() {
                 return Ok(None);
             }
             let stored = self.copies.state_before(&version).await?;
-            if let Some(stored) =
-                stored.filter(|it| is_suspect || is_lost(archiver, local, &it.state))
-            {
+            // A second merge of a kept copy would undo later deletions.
+            let needs_merge = |state: &ClusterState| {
+                is_lost(archiver, local, state) && !archiver.has_merged(state)
+            };
+            if let Some(stored) = stored.filter(|it| is_suspect || needs_merge(&it.state)) {
                 Box::pin(archiver.adopt_state(local, stored)).await?;
             }
             may_lack_edits.store(false, Ordering::Relaxed);
@@ -132,7 +140,7 @@ impl Copier {
 
     /// Whether anything but heartbeats and usage has changed since this node has copied the state; `None` if it has not.
     pub(super) fn has_state_changed(&self, local: &LocalPartition) -> Option<bool> {
-        let revision = (*self.state_revision.lock())?;
+        let revision = (*self.written_state.lock())?.revision;
         Some(changes_since(local, revision, 0).0.is_some_and(|pause| pause < Duration::MAX))
     }
 
@@ -173,7 +181,7 @@ impl Copier {
         let Some(bytes) = self.copies.write_state(version, state, key).await? else {
             return Ok(None);
         };
-        *self.state_revision.lock() = Some(revision);
+        *self.written_state.lock() = Some(LogPosition { term: view.term, revision });
         *archiver.copies.unread_secrets.lock() = None;
         self.status.add_bytes(bytes);
         self.status.set_secrets(secrets);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use archive::copies::SECRET_PREFIX;
+use archive::copies::{ClusterState, SECRET_PREFIX};
 use cluster::records::UNCONFIGURED_RECORD;
 use model::Failure;
 use model::records::RecordMap;
@@ -22,12 +22,14 @@ const WAIT_HOURS: u64 = 6;
 #[derive(Debug, Clone)]
 pub(super) struct UnreadSecrets {
     record_keys: Vec<String>,
+    /// The time of the copy that has the records.
+    taken_ms: i64,
     deadline: Instant,
 }
 
 impl UnreadSecrets {
-    pub(super) fn new(record_keys: Vec<String>) -> Self {
-        Self { record_keys, deadline: Instant::now() + Duration::from_hours(WAIT_HOURS) }
+    pub(super) fn new(record_keys: Vec<String>, taken_ms: i64) -> Self {
+        Self { record_keys, taken_ms, deadline: Instant::now() + Duration::from_hours(WAIT_HOURS) }
     }
 
     /// The first tenant that still has no configuration in `records`; `None` after the deadline.
@@ -42,6 +44,11 @@ impl UnreadSecrets {
 }
 
 impl Archiver {
+    /// Whether this node has merged `stored`, or a newer copy, except for its secrets.
+    pub(super) fn has_merged(&self, stored: &ClusterState) -> bool {
+        self.copies.unread_secrets.lock().as_ref().is_some_and(|it| stored.taken_ms <= it.taken_ms)
+    }
+
     /// Checks that a copy of the state of `local` may replace the stored one.
     ///
     /// # Errors
@@ -67,7 +74,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_wait_ends_with_a_configuration_or_at_the_deadline() {
         let key = "unit/notify/a";
-        let unread = UnreadSecrets::new(vec![key.to_owned()]);
+        let unread = UnreadSecrets::new(vec![key.to_owned()], 0);
         let with = |value: &'static [u8]| {
             let mut records = RecordMap::default();
             records.restore(Record { key: key.into(), value: value.into(), revision: 1 });

@@ -39,8 +39,8 @@ const PAUSE_FACTOR: u32 = 3;
 pub(crate) struct LeaderView {
     /// The partition's log.
     pub(crate) log: PartitionLog,
-    /// In which term the leader was elected.
-    pub(super) term: u64,
+    /// The term in which the leader was elected.
+    pub(crate) term: u64,
     /// Since when the partition has its region.
     pub(super) ownership_epoch: u64,
 }
