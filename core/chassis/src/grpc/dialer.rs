@@ -157,6 +157,8 @@ impl Dialer {
             tcp.set_nodelay(true);
             tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
             tcp.set_local_address(self.local_address);
+            // Otherwise, no node on this machine can listen on the source port until a minute after the connection has closed.
+            tcp.set_reuse_address(true);
             Box::new(tcp.oneshot(uri).await?.into_inner())
         };
         if let Some(certificates) = &self.certificates {

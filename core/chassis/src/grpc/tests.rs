@@ -306,3 +306,19 @@ fn certificates_that_are_missing_are_named() {
     let error = Certificates::load(folder.path()).unwrap_err().to_string();
     assert!(error.contains("are invalid"), "{error}");
 }
+
+/// A node on the same machine may be configured with the port that the kernel chose for the connection.
+#[tokio::test]
+async fn a_server_can_listen_on_the_source_port_of_a_connection() {
+    let context = Context::system();
+    let peer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = peer.local_addr().unwrap();
+    let dialer = Dialer::new(context.tasks.clone(), None).from(address.ip());
+    let channel = dialer.channel(&address.to_string()).unwrap();
+    let (_connection, source) = tokio::select! {
+        accepted = peer.accept() => accepted.unwrap(),
+        status = call(&channel, "/varve.test.Refuser/Try") => panic!("{status}"),
+    };
+    let server = GrpcServer::bind(source, None, &context).await.unwrap();
+    assert_eq!(server.local_address(), source);
+}
