@@ -358,6 +358,10 @@ impl Endpoint {
     fn locate(&self, mut error: SourceError) -> SourceError {
         if let SourceError::Invalid(text) | SourceError::Status { message: text, .. } = &mut error {
             *text = format!("{text} (from {self})");
+            // The other types of source remove this suffix from their URLs.
+            if UrlParts::of(&self.url).path.trim_end_matches('/').ends_with("/api/v1") {
+                text.push_str("; a remote read URL usually ends in /api/v1/read");
+            }
         }
         error
     }

@@ -56,9 +56,14 @@ impl OperatorRuntime for Memory {
 impl TestServer {
     /// Sends each response on its own connection. `settings` are those of the source.
     pub(crate) async fn start(settings: &str, responses: Vec<Vec<u8>>) -> Self {
-        let (listener, context) =
-            (TcpListener::bind("127.0.0.1:0").await.unwrap(), Context::system());
-        let url = format!("http://{}", listener.local_addr().unwrap());
+        Self::start_at("", settings, responses).await
+    }
+
+    /// As [`Self::start`], with `path` in the URL of the source.
+    pub(crate) async fn start_at(path: &str, settings: &str, responses: Vec<Vec<u8>>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let context = Context::system();
+        let url = format!("http://{}{path}", listener.local_addr().unwrap());
         let file = format!(
             "query: {{labels: {{at: a}}, sources: [{{name: b, labels: {{at: b}}, urls: ['{url}'], {settings}}}]}}"
         );

@@ -392,18 +392,32 @@ pub(super) fn condense(said: &str) -> String {
     // `object_store` repeats its prefix when it fails to resume a download.
     let repeated = said.split_once(": ").filter(|(prefix, rest)| rest.starts_with(*prefix));
     let said = repeated.map_or(said, |(_, rest)| rest);
-    if said.contains("Header missing from response") {
-        return format!("{}; check that the endpoint is the store's S3 port", shorten(said));
+    let line = match code(said).zip(message(said)) {
+        Some((code, message)) => {
+            let request = said.split_once('<').map_or(said, |(request, _)| request);
+            format!("{} {code}: {message}", shorten(request))
+        }
+        None => shorten(said),
+    };
+    match endpoint_hint(said) {
+        Some(hint) => format!("{line}; {hint}"),
+        None => line,
     }
-    if said.contains("connection refused") {
-        return format!(
-            "{}; check the endpoint's port, and that the store is running",
-            shorten(said)
-        );
+}
+
+/// What to check if the text of an error suggests a wrong endpoint.
+fn endpoint_hint(text: &str) -> Option<&'static str> {
+    // With the bucket in the endpoint's path, a store treats a list request as a request for an object.
+    let is_list_not_found = text.contains("list request") && text.contains("404 Not Found");
+    if text.contains("Header missing from response") {
+        Some("check that the endpoint is the store's S3 port")
+    } else if text.contains("connection refused") {
+        Some("check the endpoint's port, and that the store is running")
+    } else if is_list_not_found || text.contains("invalid list response") {
+        Some("check that the endpoint is the store's API, without the bucket in its path")
+    } else {
+        None
     }
-    let Some((code, message)) = code(said).zip(message(said)) else { return shorten(said) };
-    let request = said.split_once('<').map_or(said, |(request, _)| request);
-    format!("{} {code}: {message}", shorten(request))
 }
 
 /// The code in an answer of a store, which is XML: `<Error><Code>NoSuchBucket</Code>…`.
@@ -446,84 +460,4 @@ fn shorten(said: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn of(said: &str) -> Error {
-        Error::of("s3://a", &object_store::Error::Generic { store: "S3", source: said.into() })
-    }
-
-    #[test]
-    fn a_refusal_says_what_to_do() {
-        for (said, text) in [
-            (
-                "404 <Error><Code>NoSuchBucket</Code><Message>x</Message></Error>",
-                "the archive s3://a responded with NoSuchBucket: there is no such bucket: create it, or correct \
-                 --archive.url (store response: x)",
-            ),
-            (
-                "403 <Error><Code>RequestTimeTooSkewed</Code></Error>",
-                "the archive s3://a responded with RequestTimeTooSkewed: this machine's clock is wrong: set it, and \
-                 keep it synchronized with NTP",
-            ),
-            (
-                "connection refused",
-                "the archive s3://a is temporarily unavailable and will be retried: Generic S3 error: connection \
-                 refused; check the endpoint's port, and that the store is running",
-            ),
-            (
-                "503\n  <Code>SlowDown</Code>",
-                "the archive s3://a is temporarily unavailable and will be retried: Generic S3 error: 503 \
-                 <Code>SlowDown</Code>",
-            ),
-        ] {
-            let error = of(said);
-            assert_eq!(error.to_string(), text);
-            assert_eq!(error.is_retryable(), text.contains("will be retried"));
-        }
-    }
-
-    #[test]
-    fn the_message_is_kept_and_selects_the_remedy() {
-        for (code, message, expected) in [
-            (
-                "AccessDenied",
-                "no kms:GenerateDataKey on &quot;k&quot;",
-                "on the bucket's KMS key (store response: no kms:GenerateDataKey on \"k\")",
-            ),
-            (
-                "InvalidRequest",
-                "Content-MD5 is required",
-                "add checksum=true to --archive.url (store response: Content-MD5 is required)",
-            ),
-            ("AuthorizationFailure", "No.\nRequestId:1", "delete objects (store response: No.)"),
-            ("AccessDenied", "arn:aws:sts::1", "delete objects (store response: arn:aws:sts::1)"),
-            ("SlowDown", "Reduce your rate.", "… SlowDown: Reduce your rate."),
-        ] {
-            let request = "x".repeat(1_000);
-            let said = format!("{request} <Code>{code}</Code><Message>{message}</Message>");
-            let text = of(&said).to_string();
-            assert!(text.ends_with(expected), "{text}");
-        }
-    }
-
-    #[test]
-    fn a_rejected_role_is_not_blamed_on_the_bucket() {
-        let [role, code, message] = ["r", "AccessDenied", "explicit deny"].map(str::to_owned);
-        let source = ChainError::Rejected { role, code, message }.into();
-        let error =
-            Error::of("s3://a", &object_store::Error::Generic { store: "credentials", source });
-        let expected = format!(
-            "no credentials for the archive s3://a: STS rejected the request for the role r: explicit deny \
-             (AccessDenied); {ROLE_REMEDY}"
-        );
-        assert_eq!(error.to_string(), expected);
-        assert!(!error.is_retryable());
-    }
-
-    #[test]
-    fn a_long_answer_is_cut_between_characters() {
-        let Error::Away { said, .. } = of(&"é".repeat(1_000)) else { panic!("it may pass") };
-        assert_eq!(said.chars().count(), SAID_CHARS_MAX + 1);
-    }
-}
+mod tests;

@@ -106,6 +106,18 @@ async fn each_bad_response_is_a_named_failure_of_the_source() {
 }
 
 #[tokio::test]
+async fn a_failure_of_an_incomplete_url_names_the_usual_path() {
+    for (path, status, is_incomplete) in
+        [("/api/v1", 301, true), ("/prom/api/v1/", 404, true), ("/api/v1/read", 404, false)]
+    {
+        let responses = vec![response(status, "text/plain", "")];
+        let server = TestServer::start_at(path, TYPE, responses).await;
+        let text = server.samples(&[]).await.unwrap_err().to_string();
+        assert_eq!(text.contains("usually ends in /api/v1/read"), is_incomplete, "{text}");
+    }
+}
+
+#[tokio::test]
 async fn a_response_stops_at_the_memory_limit_of_its_query() {
     let body: Vec<u8> = (0..9000).flat_map(|i| frame(&format!("a i={i}"), xor(&[1000]))).collect();
     let server = TestServer::start(TYPE, vec![response(200, STREAMED, body)]).await;
