@@ -26,7 +26,10 @@ pub(crate) fn render(
     for (number, source) in lines {
         shown.push(format!("{number:>width$} | {source:.WIDTH_MAX$}").trim_end().to_owned());
         if *number == at.line {
-            let column = usize::try_from(at.column).ok()?.min(WIDTH_MAX);
+            let mut column = usize::try_from(at.column).ok()?.min(WIDTH_MAX);
+            if source.ends_with(OMITTED) {
+                column = column.min(source.chars().count());
+            }
             shown.push(format!("{gutter} | {:>column$} {reason}", '^'));
         }
     }
@@ -135,5 +138,11 @@ mod tests {
         let said = said("basic_auth:\n  usrname: a\n  password: canary");
         assert!(said.contains("4 |     usrname: …\n"), "{said}");
         assert!(said.contains("^ unknown key `usrname`; did you mean `username`?"), "{said}");
+    }
+
+    #[test]
+    fn a_mistake_in_hidden_text_is_marked_at_the_ellipsis() {
+        let said = said("basic_auth: {password: a, usrname: b}");
+        assert!(said.contains("3 |   basic_auth: …\n  |               ^ unknown key"), "{said}");
     }
 }
