@@ -132,8 +132,12 @@ export function handleSummary(data) {
     figures[name] = metric.values;
     // For `http_req_failed`, k6 counts successful requests as "fails".
     const shown = metric.type === 'rate' ? { rate: metric.values.rate } : metric.values;
+    // k6 passes the thresholds of a metric that has no observations.
+    const is_empty_rate = metric.type === 'rate' && metric.values.passes + metric.values.fails === 0;
+    const is_empty_trend = metric.type === 'trend' && metric.values.max === 0;
+    const passed = is_empty_rate || is_empty_trend ? 'skip' : 'ok  ';
     for (const [limit, { ok }] of Object.entries(metric.thresholds || {})) {
-      lines.push(`${ok ? 'ok  ' : 'FAIL'}  ${name}: ${limit}  ${JSON.stringify(shown)}`);
+      lines.push(`${ok ? passed : 'FAIL'}  ${name}: ${limit}  ${JSON.stringify(shown)}`);
     }
   }
   const output = { stdout: `${lines.join('\n')}\n` };
