@@ -11,7 +11,7 @@
 //! | there is no majority | `ruler/src/dispatch/tests/outages.rs` |
 //! | partitions cannot be read | `ruler/src/role/tests/faults.rs` |
 //! | a silence comes while people are told | `ruler/src/dispatch/tests/faults.rs` |
-//! | an alert ends and fires again under a silence | `ruler/src/dispatch/tests.rs`, `core/alerting/src/notice/tests.rs` |
+//! | an alert ends and fires again under a silence | `ruler/src/dispatch/tests.rs`, `ruler/alerting/src/notice/tests.rs` |
 //! | a receiver hangs, or refuses | `ruler/src/send/tests.rs`, `ruler/src/dispatch/tests.rs` |
 
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The cases of Prometheus' compliance suite for senders of remote write, one to one and by their names there: each
 //! has a page that a target exposes, and a condition on what a storage gets of it. One node scrapes all of them.
 //!
-//! The suite's other 38 cases are about answers, and stand in `core/forward/src/tests/answers.rs`.
+//! The suite's other 38 cases are about answers, and stand in `ingester/forward/src/tests/answers.rs`.
 
 mod families;
 mod samples;

@@ -50,7 +50,7 @@ pub(crate) const TARGETS: &[Target] = &[
         run: |bytes| yaml(&String::from_utf8_lossy(bytes)),
         seeds: || {
             bytes(
-                [containing("core/config/src", ": "), containing("core/alerting/src", ":\n")]
+                [containing("core/config/src", ": "), containing("ruler/alerting/src", ":\n")]
                     .concat(),
                 |text| text,
             )
@@ -59,7 +59,7 @@ pub(crate) const TARGETS: &[Target] = &[
     Target {
         name: "templates",
         run: |bytes| template(&String::from_utf8_lossy(bytes)),
-        seeds: || bytes(containing("core/alerting/src/template", "{{"), |text| text),
+        seeds: || bytes(containing("ruler/alerting/src/template", "{{"), |text| text),
     },
     Target {
         name: "remote_write_v1",
@@ -79,7 +79,7 @@ pub(crate) const TARGETS: &[Target] = &[
     Target {
         name: "otlp_json",
         run: |body| _ = OTLP_JSON.check(body),
-        seeds: || bodies(OTLP_JSON, "core/otlp/src", "resourceMetrics"),
+        seeds: || bodies(OTLP_JSON, "gateway/otlp/src", "resourceMetrics"),
     },
     Target {
         name: "influx",

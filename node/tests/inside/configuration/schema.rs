@@ -18,7 +18,7 @@ use config::sections::{otlp, query, remote, runtime, storage, tracing};
 use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
 
 /// These two readers have their keys in private constants.
-const RULE_READER: &str = include_str!("../../../../core/alerting/src/rule_file/reader.rs");
+const RULE_READER: &str = include_str!("../../../../ruler/alerting/src/rule_file/reader.rs");
 const UNUSED_LIMITS: &str = include_str!("../../../../core/chassis/src/limits/unused.rs");
 
 /// The keys of a section of the reference.

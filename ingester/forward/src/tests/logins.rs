@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use super::*;
 
 /// The key of a test, which no service knows.
-const KEY: &str = include_str!("../../../client/src/tests/rsa.pem");
+const KEY: &str = include_str!("../../../../core/client/src/tests/rsa.pem");
 
 /// The header `Authorization` of a request to a storage whose section has these `keys`.
 async fn login(keys: &str) -> String {
