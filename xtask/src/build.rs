@@ -113,7 +113,7 @@ impl Cargo {
     /// When something cannot be installed or compiled.
     pub(crate) fn fuzz_program(&self) -> Result<PathBuf> {
         let script = format!("{FUZZ_WRAPPER}# {}\n", self.root.display());
-        let wrapper = cache::script("rustc", &script)?.join("rustc");
+        let wrapper = cache::script("fuzz-wrapper", &script)?.join("fuzz-wrapper");
         let variables = vec![("RUSTC_WORKSPACE_WRAPPER".to_owned(), wrapper)];
         let build = Build { variables, ..self.dev()? };
         let features = "--features=varve-fuzz/fuzz,libfuzzer-sys/link_libfuzzer";

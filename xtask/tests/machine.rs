@@ -10,7 +10,7 @@ use testkit::command::{outcome, succeed};
 fn create_checkout(root: &Path, word: &str) -> std::io::Result<()> {
     fs::create_dir_all(root.join("src"))?;
     fs::create_dir_all(root.join(".cargo"))?;
-    for file in [".cargo/config.toml", ".cargo/rustc"] {
+    for file in [".cargo/config.toml", ".cargo/workspace-wrapper"] {
         fs::copy(Path::new("..").join(file), root.join(file))?;
     }
     fs::write(root.join("Cargo.toml"), "[package]\nname = 'word'\nedition = '2024'\n")?;
