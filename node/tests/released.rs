@@ -95,6 +95,21 @@ versions! {
         #[ignore = "needs zstd"]
         partitions_split_by_key_and_their_backups_answer_as_before: splits,
     }
+    v0_5_0: V0_5_0 {
+        #[ignore = "needs zstd"]
+        a_single_node_answers_as_before: single,
+        #[ignore = "needs zstd"]
+        a_cluster_answers_as_before: cluster,
+        commands_and_flags_still_exist: flags,
+        #[ignore = "needs zstd"]
+        a_node_with_an_archive_answers_as_before: archive,
+        #[ignore = "needs zstd"]
+        routes_metrics_and_error_ids_still_exist: names,
+        #[ignore = "needs zstd"]
+        a_node_with_imports_and_deletes_and_its_backup_answer_as_before: lifecycle,
+        #[ignore = "needs zstd"]
+        partitions_split_by_key_and_their_backups_answer_as_before: splits,
+    }
 }
 
 /// All files below `folder`, and all empty folders.

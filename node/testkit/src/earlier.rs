@@ -16,6 +16,8 @@ pub const V0_2_0: &str = "97ff368c";
 pub const V0_3_0: &str = "20dc5296";
 /// Feature levels up to 16.
 pub const V0_4_0: &str = "19bd02df";
+/// Feature levels up to 17.
+pub const V0_5_0: &str = "55c3acd8";
 
 /// The path of one of a version's files.
 pub fn file(version: &str, name: &str) -> PathBuf {
