@@ -20,6 +20,8 @@ pub(crate) const HELM: Tool =
 pub(crate) const CONSUL: Tool =
     Tool::program("consul", "answers service discovery", "consul", "1.7.3", "version");
 pub(crate) const K6: Tool = Tool::program("k6", "sends load", "k6", "1.2.3", "version");
+pub(crate) const SCCACHE: Tool =
+    Tool::program("sccache", "wraps the compiler in a test", "sccache", "0.11.0", "--version");
 pub(crate) const NODE_JS: Tool =
     Tool::program("node", "runs the web UI's tests", "nodejs", "22", "--version");
 /// Older versions are not known to work with Cargo's separate build directory.

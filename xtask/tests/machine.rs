@@ -5,16 +5,26 @@ use std::path::Path;
 use std::process::Command;
 
 use testkit::command::{outcome, succeed};
+use testkit::installed::installed;
 
 /// Creates a package with the repository's settings for Cargo. Its program prints `word`.
 fn create_checkout(root: &Path, word: &str) -> std::io::Result<()> {
     fs::create_dir_all(root.join("src"))?;
     fs::create_dir_all(root.join(".cargo"))?;
-    for file in [".cargo/config.toml", ".cargo/workspace-wrapper"] {
+    for file in [".gitattributes", ".cargo/config.toml", ".cargo/workspace-wrapper"] {
         fs::copy(Path::new("..").join(file), root.join(file))?;
     }
     fs::write(root.join("Cargo.toml"), "[package]\nname = 'word'\nedition = '2024'\n")?;
     fs::write(root.join("src/main.rs"), format!("fn main() {{ print!({word:?}) }}"))
+}
+
+/// `cargo run` in the checkout `name` of a machine.
+fn cargo_run(machine: &Path, name: &str) -> Command {
+    let mut cargo = Command::new("cargo");
+    cargo.args(["run", "--quiet"]).current_dir(machine.join(name));
+    cargo.env("CARGO_BUILD_BUILD_DIR", machine.join("build"));
+    cargo.env_remove("CARGO_TARGET_DIR").env_remove("RUSTC_WORKSPACE_WRAPPER");
+    cargo
 }
 
 #[test]
@@ -24,12 +34,41 @@ fn checkouts_that_share_a_build_directory_run_their_own_programs() {
         create_checkout(&machine.path().join(name), name).unwrap();
     }
     for name in ["b", "a", "b"] {
-        let mut cargo = Command::new("cargo");
-        cargo.args(["run", "--quiet"]).current_dir(machine.path().join(name));
-        cargo.env("CARGO_BUILD_BUILD_DIR", machine.path().join("build"));
-        cargo.env_remove("CARGO_TARGET_DIR").env_remove("RUSTC_WORKSPACE_WRAPPER");
-        assert_eq!(succeed(&mut cargo), name);
+        assert_eq!(succeed(&mut cargo_run(machine.path(), name)), name);
     }
+}
+
+#[test]
+#[ignore = "needs git"]
+fn a_clone_with_the_line_endings_of_git_for_windows_builds() {
+    let machine = tempfile::tempdir().unwrap();
+    create_checkout(&machine.path().join("origin"), "a").unwrap();
+    for arguments in [
+        "-C origin init",
+        "-C origin add --all",
+        "-C origin -c user.name=test -c user.email=test@example.com commit --message=test",
+        "clone --config core.autocrlf=true origin clone",
+    ] {
+        let mut git = Command::new("git");
+        git.args(arguments.split(' ')).env("GIT_CONFIG_GLOBAL", "/dev/null");
+        succeed(git.current_dir(machine.path()));
+    }
+    assert_eq!(succeed(&mut cargo_run(machine.path(), "clone")), "a");
+}
+
+#[test]
+#[ignore = "needs sccache"]
+fn a_checkout_builds_with_sccache() {
+    let machine = tempfile::tempdir().unwrap();
+    create_checkout(&machine.path().join("a"), "a").unwrap();
+    let sccache = installed("VARVE_SCCACHE");
+    let server =
+        [("SCCACHE_DIR", "cache"), ("SCCACHE_SERVER_UDS", "socket"), ("SCCACHE_CONF", "none")];
+    let server = server.map(|(variable, name)| (variable, machine.path().join(name)));
+    let mut cargo = cargo_run(machine.path(), "a");
+    let result = outcome(cargo.env("RUSTC_WRAPPER", &sccache).envs(server.clone()));
+    succeed(Command::new(sccache).arg("--stop-server").envs(server));
+    assert_eq!(result, (Some(0), "a".to_owned()));
 }
 
 #[test]

@@ -10,12 +10,13 @@ use crate::process::on_path;
 use crate::servers::{self, Tool};
 
 /// The tools that tests find by an environment variable.
-const VARIABLES: [(&str, Tool); 9] = [
+const VARIABLES: [(&str, Tool); 10] = [
     ("VARVE_CONSUL", servers::CONSUL),
     ("VARVE_FLASK_PYTHON3", servers::FLASK),
     ("VARVE_HELM", servers::HELM),
     ("VARVE_K6", servers::K6),
     ("VARVE_PYTHON3", servers::READERS),
+    ("VARVE_SCCACHE", servers::SCCACHE),
     ("VARVE_SENDERS_NODE", servers::NODE_JS),
     ("VARVE_SENDERS_NODE_PATH", servers::JS_SENDER),
     ("VARVE_SENDERS_PYTHON3", servers::PYTHON_SENDERS),
@@ -42,7 +43,7 @@ impl Prerequisites {
 
     /// Adds the programs that Rust tests start.
     pub(super) fn with_servers(mut self) -> Self {
-        self.packages.push(machine::TESTS);
+        self.packages.extend([machine::TESTS, machine::GIT]);
         self.tools.extend(VARIABLES.map(|(_, tool)| tool));
         self.tools.extend([servers::MOTO, servers::AZURITE]);
         self
