@@ -1,5 +1,5 @@
-//! Allowed dependencies. The table here is the table in ARCHITECTURE.md, and both are what the manifests
-//! say; a new arrow is a decision, and shows up as one.
+//! Allowed dependencies: the manifests agree with the table in ARCHITECTURE.md, so that a new dependency shows up as a
+//! decision. A crate below a role's directory belongs to that role, whatever the table says.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,149 +9,17 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
 use super::TextFile;
+use super::tree::ROLES;
 
-/// A crate, the crates of ours that it uses, and the libraries that only the crates that list them may name.
-type Row = (&'static str, &'static [&'static str], &'static [&'static str]);
-
-/// Bottom floor first. Tests may use more, but no role another, except for [`MEETINGS`].
-const ARROWS: &[Row] = &[
-    ("model", &[], &[]),
-    ("x509", &[], &[]),
-    ("promql", &["model"], &[]),
-    ("tsdb", &["model"], &[]),
-    ("proto", &[], &["tonic-prost-build"]),
-    ("aws", &["model"], &[]),
-    ("archive", &["aws", "chassis", "client", "model"], &["parquet", "object_store"]),
-    ("config", &["model"], &[]),
-    ("exposition", &["model"], &[]),
-    ("otlp", &["config", "exposition", "model"], &[]),
-    ("remote-read", &["model", "proto", "tsdb"], &[]),
-    (
-        "chassis",
-        &["config", "model", "x509"],
-        &["hyper", "rustls-native-certs", "tracing-subscriber"],
-    ),
-    ("client", &["aws", "chassis", "config", "model", "x509"], &["hyper", "rustls-native-certs"]),
-    ("cluster", &["chassis", "config", "model", "promql", "proto"], &["hashring"]),
-    ("cluster-archive", &["archive", "chassis", "cluster", "model", "proto"], &[]),
-    ("rocksdb-unity", &[], &["librocksdb-sys"]),
-    ("consensus", &["chassis", "model", "proto", "rocksdb-unity"], &["openraft", "rocksdb"]),
-    ("head", &["model", "promql"], &[]),
-    ("discovery", &["chassis", "client", "config", "model"], &["hickory-proto", "notify"]),
-    ("forward", &["chassis", "client", "config", "model"], &[]),
-    ("alerting", &["config", "model", "promql"], &[]),
-    ("kubernetes", &["alerting", "chassis", "config", "discovery", "model", "promql"], &[]),
-    (
-        "sources",
-        &[
-            "chassis",
-            "client",
-            "cluster",
-            "config",
-            "discovery",
-            "model",
-            "promql",
-            "proto",
-            "remote-read",
-            "tsdb",
-        ],
-        &[],
-    ),
-    (
-        "transfer",
-        &[
-            "archive",
-            "chassis",
-            "client",
-            "config",
-            "exposition",
-            "head",
-            "model",
-            "promql",
-            "remote-read",
-            "tsdb",
-        ],
-        &[],
-    ),
-    (
-        "gateway",
-        &[
-            "chassis",
-            "client",
-            "cluster",
-            "config",
-            "discovery",
-            "exposition",
-            "model",
-            "otlp",
-            "promql",
-        ],
-        &[],
-    ),
-    (
-        "ingester",
-        &[
-            "archive",
-            "chassis",
-            "cluster",
-            "cluster-archive",
-            "config",
-            "consensus",
-            "forward",
-            "head",
-            "model",
-            "promql",
-            "proto",
-        ],
-        &[],
-    ),
-    ("sql", &["archive", "chassis", "model", "promql"], &["datafusion"]),
-    (
-        "querier",
-        &["archive", "chassis", "cluster", "config", "model", "promql", "proto", "sources", "sql"],
-        &["datafusion"],
-    ),
-    ("compactor", &["archive", "chassis", "config", "head", "model", "promql"], &[]),
-    ("ruler", &["alerting", "chassis", "client", "cluster", "config", "model", "promql"], &[]),
-    (
-        "varve",
-        &[
-            "alerting",
-            "archive",
-            "chassis",
-            "client",
-            "cluster",
-            "cluster-archive",
-            "compactor",
-            "config",
-            "discovery",
-            "forward",
-            "gateway",
-            "ingester",
-            "kubernetes",
-            "model",
-            "promql",
-            "querier",
-            "ruler",
-            "sources",
-            "transfer",
-        ],
-        &["tikv-jemallocator"],
-    ),
-    ("promql-oracle", &["head", "model", "promql"], &[]),
-    ("testkit", &["model", "proto"], &[]),
-    ("loadtest", &["archive", "model", "promql-oracle", "testkit", "tsdb"], &[]),
-    ("xtask", &[], &[]),
-    ("varve-fuzz", &["alerting", "chassis", "client", "config", "gateway", "model", "x509"], &[]),
-    ("workspace-features", &[], &[]),
-];
-
-/// Whose tests use another role. The ingester's simulation has whole nodes, so that what a gateway acknowledges, and a
-/// compactor archives, is held against the replicas, which only the ingester's own tests see
-/// (docs/internals/decisions/code.md).
+/// The tests that use another role. The ingester's simulation has whole nodes, so that it can compare what a gateway
+/// acknowledges and a compactor archives with the replicas (docs/internals/decisions/code.md).
 const MEETINGS: &[(&str, &str)] = &[("ingester", "gateway"), ("ingester", "compactor")];
 
-const ROLES: &[&str] = &["gateway", "ingester", "querier", "compactor", "ruler"];
+/// The tests of any crate may use it.
+const TESTKIT: &str = "testkit";
+
+/// The directories whose crates combine several roles.
+const ABOVE_ROLES: &[&str] = &["node", "loadtest", "xtask"];
 
 /// Crates that neither await nor do IO; nothing of the runtime may reach them.
 const PURE: &[&str] = &["model", "promql", "head"];
@@ -162,8 +30,18 @@ const RUNTIME: &[&str] = &["tokio", "tokio-util", "futures", "axum", "hyper", "t
 const PAGE: &str = "ARCHITECTURE.md";
 const SECTION: &str = "## Allowed dependencies";
 
-const DECISION: &str = "that is a decision: write it down in docs/internals/decisions, then add it to \
-                        ARCHITECTURE.md and xtask/src/tidy/arrows.rs";
+const DECISION: &str =
+    "that is a decision: write it down in docs/internals/decisions, then add it to ARCHITECTURE.md";
+
+/// A row of the table.
+struct Row<'a> {
+    line: usize,
+    name: &'a str,
+    /// The workspace's crates that it uses. Its tests may use more.
+    uses: BTreeSet<&'a str>,
+    /// Libraries that only the crates that list them may name.
+    fenced: BTreeSet<&'a str>,
+}
 
 /// One crate's manifest, as cargo reads it.
 #[derive(Debug, Deserialize)]
@@ -207,38 +85,58 @@ pub(super) fn manifests(root: &Path) -> Result<Vec<Manifest>> {
 }
 
 pub(super) fn check(manifests: &[Manifest], files: &[TextFile]) -> Vec<String> {
+    let table = table(text_of(files, PAGE));
     let mut breaches = Vec::new();
     for manifest in manifests {
-        check_arrows(manifest, files, &mut breaches);
-        check_fences(manifest, files, &mut breaches);
+        check_row(manifest, &table, files, &mut breaches);
+        check_owners(manifest, manifests, files, &mut breaches);
+        check_purity(manifest, files, &mut breaches);
+        check_fences(manifest, &table, files, &mut breaches);
     }
-    check_page(text_of(files, PAGE), &mut breaches);
+    for Row { line, name, .. } in &table {
+        if manifests.iter().all(|manifest| manifest.name != *name) {
+            breaches.push(format!("{PAGE}:{line}: there is no crate {name}; remove its row"));
+        }
+    }
     breaches
+}
+
+impl Manifest {
+    /// The top-level directory that the crate is in.
+    fn owner(&self) -> &str {
+        self.manifest_path.split('/').next().unwrap_or_default()
+    }
+
+    /// The dependencies, without those that only tests have.
+    fn product_dependencies(&self) -> impl Iterator<Item = &Dependency> {
+        self.dependencies.iter().filter(|dependency| !dependency.is_for_tests())
+    }
+}
+
+impl Dependency {
+    fn is_for_tests(&self) -> bool {
+        self.kind.as_deref() == Some("dev")
+    }
 }
 
 fn text_of<'a>(files: &'a [TextFile], path: &str) -> &'a str {
     files.iter().find(|file| file.path == path).map_or("", |file| file.text.as_str())
 }
 
-/// The table of the page is the table here.
-fn check_page(page: &str, breaches: &mut Vec<String>) {
-    let written: Vec<String> = ARROWS.iter().map(row_text).collect();
-    let shown: Vec<(usize, String)> = rows(page).collect();
-    for row in written.iter().filter(|row| !shown.iter().any(|(_, shown)| shown == *row)) {
-        breaches.push(format!("{PAGE}:1: the table lacks the row {row}"));
-    }
-    for (number, row) in shown.iter().filter(|(_, row)| !written.contains(row)) {
-        breaches.push(format!(
-            "{PAGE}:{number}: tidy's table (xtask/src/tidy/arrows.rs) lacks the row {row}"
-        ));
-    }
+fn table(page: &str) -> Vec<Row<'_>> {
+    let lines = (1..).zip(page.lines()).skip_while(|(_, text)| !text.starts_with(SECTION));
+    let section = lines.skip(1).take_while(|(_, text)| !text.starts_with("## "));
+    let rows = section.filter_map(|(line, text)| {
+        let mut cells = text.strip_prefix('|')?.split('|').map(names_in);
+        let name = cells.next()?.pop_first()?;
+        Some(Row { line, name, uses: cells.next()?, fenced: cells.next()? })
+    });
+    rows.collect()
 }
 
-/// The rows of the section about arrows, with their lines.
-fn rows(page: &str) -> impl Iterator<Item = (usize, String)> {
-    let lines = page.lines().enumerate().skip_while(|(_, line)| !line.starts_with(SECTION));
-    let section = lines.skip(1).take_while(|(_, line)| !line.starts_with("## "));
-    section.filter(|(_, line)| line.starts_with("| `")).map(|(at, line)| (at + 1, squeeze(line)))
+/// The words between backticks.
+fn names_in(cell: &str) -> BTreeSet<&str> {
+    cell.split('`').skip(1).step_by(2).collect()
 }
 
 /// Where a crate names another: `node/Cargo.toml:17`.
@@ -250,190 +148,190 @@ fn place(manifest: &Manifest, name: &str, files: &[TextFile]) -> String {
     format!("{path}:{}", at + 1)
 }
 
-fn check_arrows(manifest: &Manifest, files: &[TextFile], breaches: &mut Vec<String>) {
+fn check_row(
+    manifest: &Manifest,
+    table: &[Row<'_>],
+    files: &[TextFile],
+    breaches: &mut Vec<String>,
+) {
     let name = manifest.name.as_str();
-    let Some((_, allowed, _)) = ARROWS.iter().find(|(krate, ..)| *krate == name) else {
-        let path = &manifest.manifest_path;
+    let path = &manifest.manifest_path;
+    let Some(row) = table.iter().find(|row| row.name == name) else {
         breaches.push(format!("{path}:1: {name} is a new crate; {DECISION}"));
         return;
     };
-    let is_test = |dependency: &Dependency| dependency.kind.as_deref() == Some("dev");
-    let product = || manifest.dependencies.iter().filter(|dependency| !is_test(dependency));
-    let is_ours = |dependency: &&Dependency| dependency.path.is_some();
-    let used: BTreeSet<&str> = product().filter(is_ours).map(|dep| dep.name.as_str()).collect();
-    let allowed: BTreeSet<&str> = allowed.iter().copied().collect();
-    for extra in used.difference(&allowed) {
+    let ours = manifest.product_dependencies().filter(|dependency| dependency.path.is_some());
+    let used: BTreeSet<&str> = ours.map(|dependency| dependency.name.as_str()).collect();
+    for extra in used.difference(&row.uses) {
         let place = place(manifest, extra, files);
         breaches.push(format!("{place}: {name} → {extra} is a new dependency; {DECISION}"));
     }
-    for lacking in allowed.difference(&used) {
-        let path = &manifest.manifest_path;
+    for lacking in row.uses.difference(&used) {
         breaches
             .push(format!("{path}:1: {name} → {lacking} does not exist; remove it from {PAGE}"));
     }
-    for dependency in manifest.dependencies.iter().filter(is_ours) {
-        let other = dependency.name.as_str();
-        let may_meet = is_test(dependency) && MEETINGS.contains(&(name, other));
-        if ROLES.contains(&name) && ROLES.contains(&other) && !may_meet {
-            let place = place(manifest, other, files);
-            breaches.push(format!(
-                "{place}: {name} → {other}: roles must not depend on each other; use cluster"
-            ));
-        }
+}
+
+/// Neither `core` nor a role uses a crate of another role, or of `node`.
+fn check_owners(
+    manifest: &Manifest,
+    manifests: &[Manifest],
+    files: &[TextFile],
+    breaches: &mut Vec<String>,
+) {
+    if ABOVE_ROLES.contains(&manifest.owner()) {
+        return;
     }
-    if PURE.contains(&name) {
-        for other in product().map(|dep| dep.name.as_str()).filter(|name| RUNTIME.contains(name)) {
-            let place = place(manifest, other, files);
-            breaches.push(format!("{place}: {name} is pure; what needs {other} belongs to a role"));
+    let name = manifest.name.as_str();
+    for dependency in &manifest.dependencies {
+        let other = dependency.name.as_str();
+        let Some(owner) = manifests.iter().find(|it| it.name == other).map(Manifest::owner) else {
+            continue;
+        };
+        let is_shared = !ROLES.contains(&owner) && !ABOVE_ROLES.contains(&owner);
+        let is_allowed_in_tests = other == TESTKIT || MEETINGS.contains(&(name, other));
+        if is_shared
+            || owner == manifest.owner()
+            || (is_allowed_in_tests && dependency.is_for_tests())
+        {
+            continue;
         }
+        let place = place(manifest, other, files);
+        breaches.push(format!(
+            "{place}: {name} → {other}, which belongs to {owner}; use cluster, or move what both need to core"
+        ));
     }
 }
 
-fn check_fences(manifest: &Manifest, files: &[TextFile], breaches: &mut Vec<String>) {
+fn check_purity(manifest: &Manifest, files: &[TextFile], breaches: &mut Vec<String>) {
+    let name = manifest.name.as_str();
+    if !PURE.contains(&name) {
+        return;
+    }
+    let libraries = manifest.product_dependencies().map(|dependency| dependency.name.as_str());
+    for library in libraries.filter(|library| RUNTIME.contains(library)) {
+        let place = place(manifest, library, files);
+        breaches.push(format!("{place}: {name} is pure; what needs {library} belongs to a role"));
+    }
+}
+
+fn check_fences(
+    manifest: &Manifest,
+    table: &[Row<'_>],
+    files: &[TextFile],
+    breaches: &mut Vec<String>,
+) {
     for dependency in &manifest.dependencies {
         let library = dependency.name.as_str();
-        let owners = ARROWS.iter().filter(|(.., fenced)| fenced.contains(&library));
-        let owners: Vec<&str> = owners.map(|(owner, ..)| *owner).collect();
+        let owners = table.iter().filter(|row| row.fenced.contains(library));
+        let owners: Vec<&str> = owners.map(|row| row.name).collect();
         if !owners.is_empty() && !owners.contains(&manifest.name.as_str()) {
-            let (place, owners) = (place(manifest, library, files), owners.join(" or "));
+            let place = place(manifest, library, files);
+            let owners = owners.join(" or ");
             breaches.push(format!("{place}: only {owners} may depend on {library}; go through it"));
         }
     }
-}
-
-/// A row as it stands in ARCHITECTURE.md.
-fn row_text((name, uses, fenced): &Row) -> String {
-    let code = |names: &[&str], between: &str| {
-        names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(between)
-    };
-    squeeze(&format!("| `{name}` | {} | {} |", code(uses, " "), code(fenced, ", ")))
-}
-
-/// With single spaces, so that a table may be laid out as one likes.
-fn squeeze(line: &str) -> String {
-    line.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn manifest(name: &str, dependencies: &[(&str, Option<&str>, bool)]) -> Manifest {
-        let dependencies = dependencies.iter().map(|(name, kind, is_ours)| Dependency {
-            name: (*name).to_owned(),
-            kind: kind.map(str::to_owned),
-            path: is_ours.then(String::new),
+    const DIRECTORIES: [&str; 8] = [
+        "core/model",
+        "core/chassis",
+        "gateway",
+        "ingester",
+        "ingester/consensus",
+        "node/transfer",
+        "node/testkit",
+        "xtask",
+    ];
+
+    /// The breaches of a workspace in which `user` has one dependency, on the second line of its manifest. `rows` take
+    /// precedence over the table's rows without dependencies.
+    fn breaches(user: &str, dependency: &str, kind: Option<&str>, rows: &str) -> Vec<String> {
+        let name = |directory: &str| directory.rsplit('/').next().unwrap().to_owned();
+        let is_ours = DIRECTORIES.iter().any(|directory| name(directory) == dependency);
+        let mut page = format!("# A\n{SECTION}\n| crate | uses | fenced |\n|---|---|---|\n{rows}");
+        let mut files = Vec::new();
+        let manifests = DIRECTORIES.map(|directory| {
+            page += &format!("| `{}` | | |\n", name(directory));
+            let manifest_path = format!("{directory}/Cargo.toml");
+            let text = format!("[dependencies]\n{dependency}.workspace = true\n");
+            files.push(TextFile { path: manifest_path.clone(), text });
+            let used = (name(directory) == user).then(|| Dependency {
+                name: dependency.to_owned(),
+                kind: kind.map(str::to_owned),
+                path: is_ours.then(String::new),
+            });
+            Manifest {
+                name: name(directory),
+                manifest_path,
+                dependencies: used.into_iter().collect(),
+            }
         });
-        let manifest_path = format!("{name}/Cargo.toml");
-        Manifest { name: name.to_owned(), manifest_path, dependencies: dependencies.collect() }
-    }
-
-    fn file(path: &str, text: &str) -> TextFile {
-        TextFile { path: path.to_owned(), text: text.to_owned() }
-    }
-
-    /// The page with the rows that `keep` chooses.
-    fn page(keep: impl Fn(&Row) -> bool) -> TextFile {
-        let rows: String =
-            ARROWS.iter().filter(|row| keep(row)).map(|row| row_text(row) + "\n").collect();
-        file(PAGE, &format!("# A\n{SECTION}\n{rows}"))
-    }
-
-    fn breaches(manifest: Manifest, text: &str) -> Vec<String> {
-        let text = file(&manifest.manifest_path, text);
-        check(&[manifest], &[page(|_| true), text])
+        files.push(TextFile { path: PAGE.to_owned(), text: page + "## Next\n| `other` | | |\n" });
+        check(&manifests, &files)
     }
 
     #[test]
-    fn an_arrow_or_a_library_out_of_place_is_named() {
-        let gateway = [
-            "model",
-            "chassis",
-            "client",
-            "cluster",
-            "config",
-            "discovery",
-            "exposition",
-            "otlp",
-            "promql",
-            "querier",
-        ];
-        let gateway = gateway.map(|name| (name, None, true));
-        let gateway = manifest("gateway", &gateway);
-        let text = "[dependencies]\nmodel.workspace = true\nquerier.workspace = true\n";
-        let expected = [
-            format!("gateway/Cargo.toml:3: gateway → querier is a new dependency; {DECISION}"),
-            "gateway/Cargo.toml:3: gateway → querier: roles must not depend on each other; use cluster"
-                .to_owned(),
-        ];
-        assert_eq!(breaches(gateway, text), expected);
-        let model = manifest("model", &[("rocksdb", Some("dev"), false), ("tokio", None, false)]);
-        let expected = [
-            "model/Cargo.toml:1: model is pure; what needs tokio belongs to a role",
-            "model/Cargo.toml:2: only consensus may depend on rocksdb; go through it",
-        ];
-        assert_eq!(breaches(model, "tokio = \"1\"\nrocksdb = \"0.25\"\n"), expected);
+    fn the_manifests_and_the_table_must_agree() {
+        let row = "| `gateway` | `model` | |\n";
+        assert_eq!(breaches("gateway", "model", None, row), [""; 0]);
+        let new = format!("gateway/Cargo.toml:2: gateway → model is a new dependency; {DECISION}");
+        assert_eq!(breaches("gateway", "model", None, ""), [new]);
+        let gone =
+            "gateway/Cargo.toml:1: gateway → model does not exist; remove it from ARCHITECTURE.md";
+        assert_eq!(breaches("gateway", "model", Some("dev"), row), [gone]);
+        let unknown = "ARCHITECTURE.md:5: there is no crate junk; remove its row";
+        assert_eq!(breaches("gateway", "tokio", None, "| `junk` | | |\n"), [unknown]);
     }
 
     #[test]
-    fn a_library_may_belong_to_two_crates() {
-        let fences = |name: &str| {
-            let mut breaches = Vec::new();
-            check_fences(&manifest(name, &[("hyper", None, false)]), &[], &mut breaches);
-            breaches
-        };
-        assert!(fences("chassis").is_empty() && fences("client").is_empty());
-        let expected =
-            ["ruler/Cargo.toml:1: only chassis or client may depend on hyper; go through it"];
-        assert_eq!(fences("ruler"), expected);
-    }
-
-    #[test]
-    fn roles_meet_only_in_tests_that_are_known_for_it() {
-        let is_refused = |name: &str, other: &str, kind: Option<&str>| {
-            let breaches = breaches(manifest(name, &[(other, kind, true)]), "");
-            breaches.iter().any(|breach| breach.contains("roles must not depend on each other"))
-        };
-        assert!(!is_refused("ingester", "gateway", Some("dev")));
-        assert!(is_refused("ingester", "gateway", None));
-        assert!(is_refused("gateway", "ingester", Some("dev")));
-    }
-
-    #[test]
-    fn a_new_crate_and_an_arrow_that_is_gone_are_named() {
-        let expected = [format!("junk/Cargo.toml:1: junk is a new crate; {DECISION}")];
-        assert_eq!(breaches(manifest("junk", &[]), ""), expected);
-        let mut gateway = [
-            "model",
-            "cluster",
-            "discovery",
-            "promql",
-            "chassis",
-            "client",
-            "config",
-            "exposition",
-            "otlp",
-        ]
-        .map(|name| (name, None, true));
-        gateway[4].1 = Some("dev");
-        let gateway = manifest("gateway", &gateway);
-        let expected = [
-            "gateway/Cargo.toml:1: gateway → chassis does not exist; remove it from ARCHITECTURE.md",
-        ];
-        assert_eq!(breaches(gateway, ""), expected);
-    }
-
-    #[test]
-    fn both_tables_must_agree() {
-        let expected = ["ARCHITECTURE.md:1: the table lacks the row | `model` | | |"];
-        assert_eq!(check(&[], &[page(|(name, ..)| *name != "model")]), expected);
-        let mut page = page(|_| true);
-        page.text += "| `junk` | `model` | |\n## Next\n| `x` | | |\n";
-        let number = ARROWS.len() + 3;
-        let expected = format!(
-            "ARCHITECTURE.md:{number}: tidy's table (xtask/src/tidy/arrows.rs) lacks the row \
-             | `junk` | `model` | |"
+    fn a_crate_without_a_row_is_named() {
+        let manifest_path = "junk/Cargo.toml".to_owned();
+        let junk = Manifest { name: "junk".to_owned(), manifest_path, dependencies: Vec::new() };
+        assert_eq!(
+            check(&[junk], &[]),
+            [format!("junk/Cargo.toml:1: junk is a new crate; {DECISION}")]
         );
-        assert_eq!(check(&[], &[page]), [expected]);
+    }
+
+    #[test]
+    fn the_table_cannot_allow_a_crate_of_another_owner() {
+        let expected = "core/chassis/Cargo.toml:2: chassis → consensus, which belongs to ingester; use cluster, or move \
+                        what both need to core";
+        assert_eq!(
+            breaches("chassis", "consensus", None, "| `chassis` | `consensus` | |\n"),
+            [expected]
+        );
+        for (user, dependency, kind, is_allowed) in [
+            ("chassis", "consensus", Some("dev"), false),
+            ("chassis", "transfer", None, false),
+            ("chassis", "testkit", None, false),
+            ("chassis", "testkit", Some("dev"), true),
+            ("gateway", "consensus", None, false),
+            ("gateway", "ingester", Some("dev"), false),
+            ("ingester", "gateway", None, false),
+            ("ingester", "gateway", Some("dev"), true),
+            ("ingester", "consensus", None, true),
+            ("transfer", "consensus", None, true),
+        ] {
+            let found = breaches(user, dependency, kind, "");
+            let is_refused = found.iter().any(|breach| breach.contains("which belongs to"));
+            assert_eq!(!is_refused, is_allowed, "{user} → {dependency} {kind:?}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn a_library_out_of_place_is_named() {
+        let pure = "core/model/Cargo.toml:2: model is pure; what needs tokio belongs to a role";
+        assert_eq!(breaches("model", "tokio", None, ""), [pure]);
+        let rows = "| `chassis` | | `hyper`, `h2` |\n| `gateway` | | `hyper` |\n";
+        assert_eq!(breaches("gateway", "hyper", None, rows), [""; 0]);
+        let fenced =
+            "ingester/Cargo.toml:2: only chassis or gateway may depend on hyper; go through it";
+        assert_eq!(breaches("ingester", "hyper", Some("dev"), rows), [fenced]);
     }
 }
