@@ -21,6 +21,9 @@ use crate::process::{output, succeed};
 /// The empty package in `xtask/features`.
 pub(crate) const FEATURES_PACKAGE: &str = "workspace-features";
 
+/// Cargo expands the placeholder.
+const PORTABLE_BUILD_DIR: &str = "{cargo-cache-home}/varve-build/portable";
+
 /// The compiler's wrapper for the fuzz targets. It adds libFuzzer's coverage counters to the crates that parse.
 const FUZZ_WRAPPER: &str = r#"#!/bin/sh
 case "$CARGO_CRATE_NAME" in alerting | chassis | client | config | exposition | gateway | model | otlp | varve_fuzz | x509)
@@ -98,10 +101,11 @@ impl Cargo {
     }
 
     /// The shipped build against a sysroot. It has its own build directory, because it shares no output with the others.
+    /// That directory is outside the checkout, because jemalloc cannot be built in a path with a space.
     pub(crate) fn portable(&self, sysroot: &Sysroot) -> Result<Build> {
         let directory = self.target_dir().join("portable");
         let mut variables = sysroot.variables();
-        variables.push(("CARGO_BUILD_BUILD_DIR".to_owned(), directory.clone()));
+        variables.push(("CARGO_BUILD_BUILD_DIR".to_owned(), PORTABLE_BUILD_DIR.into()));
         let cargo = Self { root: self.root.clone(), target_dir: Some(directory) };
         Ok(Build { variables, ..cargo.shipped()? })
     }
