@@ -20,7 +20,7 @@ use crate::meta::placement::splitting::SplitReason;
 use crate::partitions::{LocalPartitionsView, pending_windows};
 
 /// Why a message from another node is not taken; each shows before it has happened.
-const REFUSALS: [&str; 14] = [
+const REFUSALS: [&str; 13] = [
     "certificate",
     "full",
     "late",
@@ -29,7 +29,6 @@ const REFUSALS: [&str; 14] = [
     "not_taken_in",
     "other_cluster",
     "role",
-    "silent",
     "stale_routes",
     "stopped",
     "stranger",

@@ -227,7 +227,7 @@ impl<M: Machine> Group<M> {
         self.run.load().raft.metrics()
     }
 
-    /// Those that change only with its vote, its leader or its members.
+    /// The metrics of its vote, its leader and its members.
     fn server_metrics(&self) -> WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>> {
         self.run.load().raft.server_metrics()
     }
@@ -286,7 +286,14 @@ impl<M: Machine> Group<M> {
         let (id, leadership) = (self.id, Arc::clone(&self.leadership));
         let environment = Arc::clone(self.transport.environment());
         let changes = self.replicas.changes().clone();
-        let look = move |server: &RaftServerMetrics<TypeConfig>| {
+        let mut seen = None;
+        let mut look = move |server: &RaftServerMetrics<TypeConfig>| {
+            // On a follower, the time of the last contact changes with every message.
+            let current = RaftServerMetrics { last_leader_contact: None, ..server.clone() };
+            if seen.as_ref() == Some(&current) {
+                return;
+            }
+            seen = Some(current);
             leadership.set_leads(server.state.is_leader());
             changes.send_replace(());
             if let Some(node) = members::leader_node(server) {

@@ -2,16 +2,13 @@
 //!
 //! ```text
 //!  leader    speaks ──────── answers reads without asking ──┤ LEASE
-//!  follower     hears it ─── votes for nobody else ─────────────────┤ VOTE_DELAY, at least
+//!  follower     hears it ─── votes for nobody else ─────────────────┤ election timeout
 //! ```
 //!
 //! The difference is for clocks that do not run at the same speed.
 //!
-//! openraft has followers keep that promise, but only as long as they live: a process that starts has
-//! forgotten whom it heard, and would vote at once. So no replica votes in the first [`VOTE_DELAY`] of its
-//! process, nor after it was stopped and opened again in the same one, and none stands for election, for which openraft
-//! waits at least as long after every start. When all nodes start together this costs nothing: nobody asks for a vote
-//! earlier.
+//! openraft makes followers keep that promise. A follower that starts cannot know when it last heard its leader, so it
+//! begins with a full lease.
 //!
 //! Two have promised nothing. A group's only voter was its leader when it became that, so it leads at once.
 //! And a leader that hands over has done with reads: a vote that it has asked for itself is granted.
@@ -36,8 +33,6 @@ use openraft::LinearizerOption;
 pub(crate) const ELECTION_MS: Range<u64> = 400..600;
 /// How old a majority's last sign of life may be. Two heartbeats can be lost.
 const LEASE_MS: u64 = 300;
-/// How long a process votes for nobody.
-pub(crate) const VOTE_DELAY: Duration = Duration::from_millis(ELECTION_MS.start);
 /// For how many of the longest waits before an election a leader that no majority answers is silent. The others take
 /// half of it to elect another one; the rest is for a second try.
 pub(crate) const QUIET_TIMEOUTS: u32 = 4;

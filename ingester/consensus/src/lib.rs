@@ -35,7 +35,6 @@ mod election;
 mod environment;
 mod fork;
 mod group;
-mod heartbeat;
 mod identity;
 mod integrity;
 mod lease;

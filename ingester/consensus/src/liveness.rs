@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A node has one timer. At each [`INTERVAL`] it sends one heartbeat to every node with which it shares a group, and
-//! decides for each replica whether it needs openraft's tick ([`replica`]). A replica without it is *quiescent*, whether
+//! decides for each replica whether it needs openraft's timers ([`replica`]). A replica without them is *quiescent*, whether
 //! or not its group is written to. Heartbeats are not answered, and each repeats the whole state, so there is no wake-up
 //! message that could be lost: whatever is not confirmed again returns to openraft's own heartbeats and elections. That
 //! also covers nodes of older versions, which ignore these heartbeats and send none.
@@ -107,7 +107,7 @@ async fn run(
 }
 
 impl Round<'_> {
-    /// Switches the tick of a replica on or off, and lists it in the heartbeats. Returns whether it needs further
+    /// Switches the timers of a replica on or off, and lists it in the heartbeats. Returns whether it needs further
     /// rounds, which the only member of a group does not.
     fn visit(&mut self, id: GroupId, replica: &LocalReplica) -> bool {
         let (is_alone, is_quiescent) = {
@@ -133,7 +133,9 @@ impl Round<'_> {
         };
         if replica.liveness.is_quiescent() != is_quiescent {
             replica.liveness.set_quiescent(is_quiescent);
-            replica.raft.runtime_config().tick(!is_quiescent);
+            let timers = replica.raft.runtime_config();
+            timers.tick(!is_quiescent);
+            timers.elect(!is_quiescent);
         }
         !is_alone
     }
@@ -228,10 +230,8 @@ pub(crate) fn receive(replicas: &Replicas, heartbeat: &NodeHeartbeat) {
     let now = Instant::now();
     let with_leader = |entry: &ReplicaHeartbeat, leader: LeaderId| {
         let id = GroupId { partition: entry.partition, replica: entry.to };
-        let (vote, liveness) = replicas.with(id, |replica| {
-            let vote = replica.raft.server_metrics().borrow_watched().vote;
-            (vote, replica.liveness.clone())
-        })?;
+        let (vote, liveness) =
+            replicas.with(id, |replica| (replica.vote(), replica.liveness.clone()))?;
         (vote.committed && vote.leader_id == leader).then_some(liveness)
     };
     for entry in &heartbeat.leaders {
@@ -253,7 +253,7 @@ impl LocalReplica {
     /// The response to a vote or pre-vote request while heartbeats between nodes confirm the leader. openraft would
     /// grant it, because its own lease expires in an idle group.
     pub(crate) fn vote_rejection(&self) -> Option<VoteResponse<TypeConfig>> {
-        let vote = self.raft.server_metrics().borrow_watched().vote;
+        let vote = self.vote();
         let has_leader = self.liveness.has_leader(vote.leader_id, Instant::now());
         has_leader.then(|| VoteResponse::new(vote, None, false))
     }

@@ -164,17 +164,25 @@ pub(crate) fn put_vote_request(request: &VoteRequest<TypeConfig>) -> wire::VoteR
     wire::VoteRequest {
         vote: Some(put_vote(&request.vote)),
         last: request.last_log_id.as_ref().map(put_log_id),
-        is_transfer: request.leadership_transfer,
+        is_transfer: request.leadership_transfer_from.is_some(),
+        transfer_from: request.leadership_transfer_from.as_ref().map(put_vote),
     }
 }
 
+/// A transfer by a version before 0.6.0 does not name its leader. As in that version, it counts as authorized by the
+/// leader that the receiver follows, which is `own_vote`.
 pub(crate) fn take_vote_request(
     request: wire::VoteRequest,
+    own_vote: Vote,
 ) -> Result<VoteRequest<TypeConfig>, Malformed> {
+    let leadership_transfer_from = match request.transfer_from {
+        Some(leader) => Some(take_vote(Some(leader))?),
+        None => request.is_transfer.then_some(own_vote),
+    };
     Ok(VoteRequest {
         vote: take_vote(request.vote)?,
         last_log_id: request.last.map(take_log_id),
-        leadership_transfer: request.is_transfer,
+        leadership_transfer_from,
     })
 }
 

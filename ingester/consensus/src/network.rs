@@ -12,7 +12,6 @@ pub(crate) mod control;
 pub(crate) mod install;
 pub(crate) mod shared_stream;
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,20 +26,19 @@ use openraft::network::{
     RPCTypes, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, Snapshot};
 use proto::raft::answer::Answer;
 use proto::raft::call::Question;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::liveness::replica::ReplicaLiveness;
 use crate::message::{self, Malformed};
 use crate::snapshot::SnapshotView;
 use crate::transport::{PeerLink, Transport};
-use crate::types::{LeaderId, Member, TypeConfig, Vote};
+use crate::types::{LeaderId, Member, Membership, TypeConfig, Vote};
 use acknowledged::Acknowledged;
 use ballot::Ballots;
 use shared_stream::GroupSessions;
@@ -48,7 +46,7 @@ use shared_stream::GroupSessions;
 /// Between two attempts to reach a follower that was unreachable. Short beside an election: a node that
 /// has come back is wanted.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// How late a vote may come and still tell something.
+/// How long a vote is awaited. One that is too late for its election still shows how long the next one should last.
 const LATE_VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The replicas of one group, seen from one of them.
@@ -73,7 +71,7 @@ pub(crate) struct Peer {
 }
 
 type Failed = RPCError<TypeConfig>;
-type Appended = Result<StreamAppendResult<TypeConfig>, Failed>;
+type Appended = Result<AppendResult<TypeConfig>, Failed>;
 
 impl Network {
     /// What `group` reaches through `transport`.
@@ -125,61 +123,20 @@ impl Peer {
         self.network.transport.to(self.node).map_err(|error| Unreachable::new(&error))
     }
 
-    /// Asks within the time that openraft gives.
     async fn ask(
         &self,
         question: Question,
         action: RPCTypes,
-        option: &RPCOption,
+        timeout: Duration,
     ) -> Result<Answer, Failed> {
         let control = self.link()?.control();
-        self.await_answer(control.ask(self.way(), question), action, option).await
-    }
-
-    /// As [`Peer::ask`], for a vote. Should the one that makes the majority come too late, it tells how much longer to
-    /// wait the next time.
-    async fn ask_for_vote(
-        &self,
-        request: &VoteRequest<TypeConfig>,
-        option: &RPCOption,
-    ) -> Result<Answer, Failed> {
-        let question = Question::Vote(message::put_vote_request(request));
-        let ballot = self.network.ballots.ask(&request.vote);
-        let (control, way) = (self.link()?.control(), self.way());
-        let (vote_times, (sender, answer)) =
-            (self.network.transport.vote_times().clone(), oneshot::channel());
-        let stopping = self.network.transport.tasks().stopping();
-        self.network.transport.tasks().spawn("raft-vote", async move {
-            let asked = Instant::now();
-            let answer = tokio::time::timeout(LATE_VOTE_TIMEOUT, control.ask(way, question));
-            let (answer, stopping) = (pin!(answer), pin!(stopping));
-            if let Either::Left((Ok(Ok(answer)), _)) = select(answer, stopping).await {
-                let is_granted = matches!(&answer, Answer::Vote(vote) if vote.is_granted);
-                if is_granted && ballot.grant() {
-                    vote_times.note(Instant::now(), asked.elapsed());
-                }
-                // Whoever has asked may have given up.
-                sender.send(answer).ok();
-            }
-        });
-        self.await_answer(answer, RPCTypes::Vote, option).await
-    }
-
-    /// Waits for an answer as long as openraft gives it.
-    async fn await_answer<E: ToString>(
-        &self,
-        answer: impl Future<Output = Result<Answer, E>> + Send,
-        action: RPCTypes,
-        option: &RPCOption,
-    ) -> Result<Answer, Failed> {
-        let timeout = option.soft_ttl();
-        match tokio::time::timeout(timeout, answer).await {
+        match tokio::time::timeout(timeout, control.ask(self.way(), question)).await {
             Ok(Ok(Answer::Refusal(reason))) => Err(unreachable(reason)),
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(lost)) => Err(unreachable(lost)),
             Err(_) => {
-                let (id, target) = (self.network.group.replica, self.target);
-                Err(Timeout { action, id, target, timeout }.into())
+                let id = self.network.group.replica;
+                Err(Timeout { action, id, target: self.target, timeout }.into())
             }
         }
     }
@@ -194,11 +151,11 @@ impl Peer {
         }
         self.network.acknowledged.lead_by(&request.vote);
         let question = Question::Heartbeat(message::put_append(self.way(), &request));
-        match self.ask(question, RPCTypes::AppendEntries, option).await? {
+        match self.ask(question, RPCTypes::AppendEntries, option.soft_ttl()).await? {
             Answer::Heartbeat(answer) => {
                 let answer = message::take_appended(answer).map_err(unreachable)?;
                 self.network.acknowledged.note(self.network.group, self.target, &answer);
-                Ok(answer)
+                Ok(answer.map_err(Into::into))
             }
             _ => Err(other_answer()),
         }
@@ -238,14 +195,12 @@ impl NetStreamAppend<TypeConfig> for Peer {
                 let heard = answers.map(|answer| {
                     let answer = answer.map_err(unreachable)?;
                     peer.network.acknowledged.note(peer.network.group, peer.target, &answer);
-                    Ok(answer)
+                    Ok(answer.map_err(Into::into))
                 });
-                Ok(heard.boxed())
+                Ok(until_failure(heard.boxed(), &peer.network.liveness))
             };
             let opened = opened.await;
             if opened.is_err() {
-                // openraft backs off as it takes entries from `input`, which nobody has begun to read.
-                jitter::sleep(RETRY_DELAY).await;
                 peer.network.liveness.await_connection(peer.target).await;
             }
             opened
@@ -257,12 +212,22 @@ impl NetVote<TypeConfig> for Peer {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Failed> {
-        match self.ask_for_vote(&rpc, &option).await? {
-            Answer::Vote(answer) => message::take_vote_answer(answer).map_err(unreachable),
-            _ => Err(other_answer()),
+        let transport = &self.network.transport;
+        let question = Question::Vote(message::put_vote_request(&rpc));
+        let ballot = self.network.ballots.ask(&rpc.vote);
+        let asked = Instant::now();
+        let answer = tokio::select! {
+            biased;
+            answer = self.ask(question, RPCTypes::Vote, LATE_VOTE_TIMEOUT) => answer?,
+            () = transport.tasks().stopping() => return Err(unreachable("this node is stopping")),
+        };
+        let Answer::Vote(answer) = answer else { return Err(other_answer()) };
+        if answer.is_granted && ballot.grant() {
+            transport.vote_times().note(Instant::now(), asked.elapsed());
         }
+        message::take_vote_answer(answer).map_err(unreachable)
     }
 
     async fn pre_vote(
@@ -271,7 +236,7 @@ impl NetVote<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Failed> {
         let question = Question::PreVote(message::put_vote_request(&rpc));
-        match self.ask(question, RPCTypes::Vote, &option).await? {
+        match self.ask(question, RPCTypes::PreVote, option.soft_ttl()).await? {
             Answer::Vote(answer) => message::take_vote_answer(answer).map_err(unreachable),
             _ => Err(other_answer()),
         }
@@ -286,7 +251,7 @@ impl NetTransferLeader<TypeConfig> for Peer {
     ) -> Result<TransferLeaderResponse<TypeConfig>, Failed> {
         self.network.liveness.begin_transfer(request.from_leader().leader_id);
         let question = Question::Transfer(message::put_transfer(&request));
-        match self.ask(question, RPCTypes::TransferLeader, &option).await? {
+        match self.ask(question, RPCTypes::TransferLeader, option.soft_ttl()).await? {
             Answer::Transfer(answer) => {
                 message::take_transferred(&request, answer).map_err(unreachable)
             }
@@ -301,7 +266,7 @@ impl NetSnapshot<TypeConfig> for Peer {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<LeaderId, u64, Member, SnapshotView>,
+        snapshot: Snapshot<LeaderId, Membership, SnapshotView>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
@@ -325,6 +290,27 @@ impl NetBackoff<TypeConfig> for Peer {
     fn backoff(&self) -> Option<Backoff> {
         Some(Backoff::new(std::iter::repeat_with(|| jitter::spread(RETRY_DELAY))))
     }
+}
+
+/// Ends `answers` after the first one that is not a success, and fails them when the replica stops.
+///
+/// openraft reads the answers of a closed stream to their end, and holds the log meanwhile. But a follower does not answer
+/// the requests after a failed one, and one whose disk hangs answers none.
+fn until_failure<'a>(
+    answers: BoxStream<'a, Appended>,
+    liveness: &'a ReplicaLiveness,
+) -> BoxStream<'a, Appended> {
+    let running = Some((answers, Box::pin(liveness.stopped())));
+    let answers = stream::unfold(running, |running| async move {
+        let (mut answers, mut stopped) = running?;
+        let answer = match select(answers.next(), &mut stopped).await {
+            Either::Left((answer, _)) => answer?,
+            Either::Right(_) => Err(unreachable("the replica has stopped")),
+        };
+        let running = matches!(answer, Ok(Ok(_))).then_some((answers, stopped));
+        Some((answer, running))
+    });
+    answers.boxed()
 }
 
 fn unreachable(reason: impl ToString) -> Failed {

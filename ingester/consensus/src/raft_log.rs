@@ -9,6 +9,7 @@
 
 mod cache;
 pub(crate) mod commands;
+pub(crate) mod unapplied;
 
 use std::fmt::Debug;
 use std::io;
@@ -35,6 +36,7 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 pub(crate) use cache::{AppliedEnd, CacheBudget};
 use cache::{EntryCache, command_bytes, entry_bytes};
+use unapplied::without_command;
 
 /// Where a replica has its state, by state ids, when another replica's checkpoint takes the place of its own.
 #[derive(Debug, Clone, Copy)]
@@ -266,6 +268,7 @@ impl RaftLogReader<TypeConfig> for GroupLog {
         self.read(start..end, BATCH_BYTES).map_err(io::Error::other)
     }
 
+    /// Omits the commands, which the state machine reads itself ([`unapplied`]).
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -278,7 +281,8 @@ impl RaftLogReader<TypeConfig> for GroupLog {
             let entries = log.read(range.clone(), BATCH_BYTES).map_err(io::Error::other)?;
             let Some(last) = entries.last() else { return Ok(None) };
             let rest = last.log_id.index + 1..range.end;
-            let step = futures::stream::iter(entries.into_iter().map(io::Result::Ok));
+            let step =
+                futures::stream::iter(entries.into_iter().map(without_command).map(io::Result::Ok));
             Ok::<_, io::Error>(Some((step, (log, rest))))
         });
         futures::TryStreamExt::try_flatten(steps)

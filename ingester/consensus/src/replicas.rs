@@ -2,7 +2,7 @@
 //!
 //! A message is for one replica of one group of one cluster. Whatever is not for a live one, comes from one
 //! that has left ([`Environment::has_left`]), cannot be read, or is too large is refused and counted, and changes
-//! nothing. So is a vote that may have been promised to somebody else ([`crate::lease`]).
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -15,28 +15,25 @@ use model::machine::GroupId;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{Fatal, RaftError};
-use openraft::raft::{StreamAppendResult, VoteRequest};
+use openraft::raft::AppendResult;
 use parking_lot::RwLock;
 use proto::raft as wire;
 use proto::raft::answer::Answer;
 use proto::raft::call::Question;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tonic::Status;
 
 use crate::codec::Applied;
 use crate::commit_conflict::{contradicts, snapshot_contradicts};
 use crate::environment::Environment;
-use crate::heartbeat;
-use crate::lease::VOTE_DELAY;
 use crate::liveness::replica::ReplicaLiveness;
 use crate::message::{self, Malformed};
 use crate::raft_log::commands::CommandReader;
 use crate::snapshot::Checkpoints;
 use crate::state_machine::StateMachine;
-use crate::types::{LogId, TypeConfig};
+use crate::types::{LogId, TypeConfig, Vote};
 
-type Appended = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>;
+type Appended = Result<AppendResult<TypeConfig>, Fatal<TypeConfig>>;
 
 /// Every live replica of a node; clones are the same.
 #[derive(Debug, Clone)]
@@ -51,11 +48,7 @@ pub(crate) struct WeakReplicas(Weak<Shared>);
 #[derive(Debug)]
 struct Shared {
     cluster: Bytes,
-    /// When the process began to hold the storage: until then another one may have promised something.
-    started: Instant,
     live: RwLock<BTreeMap<GroupId, LocalReplica>>,
-    /// When replicas have stopped that may be opened again at once. What they have promised is forgotten as well.
-    stopped: RwLock<BTreeMap<GroupId, Instant>>,
     changes: watch::Sender<()>,
     /// Knows who has left, and what there is room for.
     environment: Arc<dyn Environment>,
@@ -103,9 +96,6 @@ pub(crate) enum MessageRefusal {
     /// The replica has stopped.
     #[error("the replica has stopped: {0}")]
     Stopped(String),
-    /// It may have promised its vote to a leader before its process started.
-    #[error("the replica has just started, and does not vote yet")]
-    Silent,
 }
 
 impl Replicas {
@@ -114,9 +104,7 @@ impl Replicas {
         let cluster = Bytes::copy_from_slice(&cluster);
         let shared = Shared {
             cluster,
-            started: Instant::now(),
             live: RwLock::default(),
-            stopped: RwLock::default(),
             changes: watch::Sender::default(),
             environment,
         };
@@ -140,12 +128,7 @@ impl Replicas {
 
     /// The replica takes none any more.
     pub(crate) fn remove(&self, id: GroupId) {
-        if let Some(replica) = self.shared.live.write().remove(&id) {
-            replica.liveness.stop();
-        }
-        let mut stopped = self.shared.stopped.write();
-        stopped.retain(|_, at| at.elapsed() < VOTE_DELAY);
-        stopped.insert(id, Instant::now());
+        self.shared.live.write().remove(&id);
     }
 
     /// Calls `visit` for each of them. It must not add or remove any.
@@ -216,8 +199,7 @@ impl Replicas {
             MessageRefusal::NotHere(_)
             | MessageRefusal::Checkpoint(_)
             | MessageRefusal::Full
-            | MessageRefusal::Stopped(_)
-            | MessageRefusal::Silent => Status::unavailable(text),
+            | MessageRefusal::Stopped(_) => Status::unavailable(text),
             MessageRefusal::Late(_) => Status::deadline_exceeded(text),
         }
     }
@@ -246,23 +228,25 @@ impl Replicas {
 
     async fn ask(&self, call: wire::Call) -> Result<Answer, MessageRefusal> {
         let way = call.way.ok_or(Malformed::Lacks("way"))?;
-        let (id, replica) = (message::receiver(&way), self.find(&way)?);
+        let replica = self.find(&way)?;
         let raft = &replica.raft;
         Ok(match call.question.ok_or(Malformed::Lacks("question"))? {
             Question::Heartbeat(request) => {
                 let request = message::take_append(message::sender(&way), request)?;
-                Answer::Heartbeat(message::put_appended(&heartbeat::answer(raft, request).await?))
+                let outcome = raft.append_entries(request).await?;
+                Answer::Heartbeat(message::put_appended(&outcome.map_err(Into::into)))
             }
             Question::Vote(request) => {
-                let request = self.votable(id, message::take_vote_request(request)?)?;
+                let request = message::take_vote_request(request, replica.vote())?;
+                let transfer_from = request.leadership_transfer_from;
                 let answer = match replica.vote_rejection() {
-                    Some(rejection) if !request.leadership_transfer => rejection,
+                    Some(rejection) if transfer_from != Some(rejection.vote) => rejection,
                     _ => raft.vote(request).await?,
                 };
                 Answer::Vote(message::put_vote_answer(&answer))
             }
             Question::PreVote(request) => {
-                let request = self.votable(id, message::take_vote_request(request)?)?;
+                let request = message::take_vote_request(request, replica.vote())?;
                 let answer = match replica.vote_rejection() {
                     Some(rejection) => rejection,
                     None => raft.pre_vote(request).await?,
@@ -275,21 +259,6 @@ impl Replicas {
                 Answer::Transfer(message::put_transferred(&answer.map_err(stopped)?))
             }
         })
-    }
-
-    /// A request for a vote, if the replica may give one by now, or the leader itself has asked for it.
-    fn votable(
-        &self,
-        id: GroupId,
-        request: VoteRequest<TypeConfig>,
-    ) -> Result<VoteRequest<TypeConfig>, MessageRefusal> {
-        let stopped = self.shared.stopped.read().get(&id).copied();
-        let is_silent = stopped.unwrap_or(self.shared.started).elapsed() < VOTE_DELAY;
-        if is_silent && !request.leadership_transfer {
-            Err(MessageRefusal::Silent)
-        } else {
-            Ok(request)
-        }
     }
 
     /// Whether there is room for the entries of a request. The leader sends those again that are refused.
@@ -359,7 +328,7 @@ impl Replicas {
         });
         let answers: BoxStream<'static, Appended> = Box::pin(replica.raft.stream_append(valid));
         let answers = answers.map(|outcome| match outcome {
-            Ok(outcome) => Ok(message::put_appended(&outcome)),
+            Ok(outcome) => Ok(message::put_appended(&outcome.map_err(Into::into))),
             Err(fatal) => Err(Status::unavailable(fatal.to_string())),
         });
         let end = stream::once(async move { end.get().cloned().map(Err) });
@@ -368,6 +337,11 @@ impl Replicas {
 }
 
 impl LocalReplica {
+    /// The replica's current vote, which may not be saved yet.
+    pub(crate) fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
     fn last_committed(&self) -> Option<LogId> {
         // The metrics are empty for a moment after the start.
         let checkpointed = self.checkpoints.latest().and_then(|meta| meta.last_log_id);
@@ -402,7 +376,6 @@ impl MessageRefusal {
             Self::Malformed(_) | Self::Checkpoint(_) => "malformed",
             Self::Late(_) => "late",
             Self::Stopped(_) => "stopped",
-            Self::Silent => "silent",
         }
     }
 }

@@ -39,7 +39,7 @@ use tracing::warn;
 use crate::codec::{self, Applied};
 use crate::log_writer::LogWriter;
 use crate::state_machine::AnyMachine;
-use crate::types::{LeaderId, LogId, Member, SnapshotMeta, TypeConfig};
+use crate::types::{LeaderId, LogId, Membership, SnapshotMeta, TypeConfig};
 use outgoing::OutgoingSnapshot;
 use partial::PartialSnapshot;
 
@@ -332,9 +332,7 @@ impl SnapshotBuilder {
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotView;
 
-    async fn build_snapshot(
-        &mut self,
-    ) -> io::Result<Snapshot<LeaderId, u64, Member, SnapshotView>> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot<LeaderId, Membership, SnapshotView>> {
         let covered = match self.complete().await {
             Ok(covered) => covered,
             // openraft would end the group. What covers nothing changes nothing that it knows.

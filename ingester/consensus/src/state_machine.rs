@@ -19,11 +19,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::codec::{self, Applied};
+use crate::raft_log::unapplied::UnappliedCommands;
 use crate::raft_log::{AppliedEnd, GroupLog, ReplacedState};
 use crate::snapshot::{Checkpoints, SnapshotBuilder, SnapshotView, WrittenCheckpoint};
 use crate::storage::log::order::in_order;
 use crate::types::{
-    LeaderId, LogId, MachineReply, Member, Payload, SnapshotMeta, StoredMembership, TypeConfig,
+    LeaderId, LogId, MachineReply, Membership, Payload, SnapshotMeta, StoredMembership, TypeConfig,
 };
 
 /// A [`Machine`] whose replies are type-erased.
@@ -205,6 +206,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let group = self.log.group();
         let mut has_all = self.machine.has_all_of(group);
+        let mut commands = UnappliedCommands::default();
         while let Some((entry, responder)) = entries.try_next().await? {
             let index = entry.log_id.index;
             in_order(group, Some(self.applied_end.get()), iter::once(index))
@@ -215,8 +217,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 continue;
             }
             let reply = match entry.payload {
-                Payload::Normal(command) => {
-                    if self.machine.needs_checkpoint(&command.0) {
+                Payload::Normal(_) => {
+                    let command =
+                        commands.take(&self.log, entry.log_id).map_err(io::Error::other)?;
+                    if self.machine.needs_checkpoint(&command) {
                         self.get_snapshot_builder()
                             .await
                             .flush()
@@ -224,7 +228,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                             .map_err(io::Error::other)?;
                     }
                     self.is_whole = false;
-                    let reply = self.execute(index, command.0).await?;
+                    let reply = self.execute(index, command).await?;
                     self.is_whole = true;
                     reply
                 }
@@ -319,7 +323,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> io::Result<Option<Snapshot<LeaderId, u64, Member, SnapshotView>>> {
+    ) -> io::Result<Option<Snapshot<LeaderId, Membership, SnapshotView>>> {
         let latest = self.checkpoints.latest();
         Ok(latest.map(|meta| {
             let covers = meta.last_log_id.map_or(0, |covered| covered.index);

@@ -6,17 +6,21 @@
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chassis::Tasks;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use model::machine::GroupId;
 use model::storage::memory::MemoryState;
 use model::storage::{StateStore, StorageError};
-use openraft::storage::{EntryResponder, IOFlushed, RaftLogStorage, RaftStateMachine};
+use openraft::storage::{
+    EntryResponder, IOFlushed, RaftLogReader, RaftLogStorage, RaftStateMachine,
+};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{OptionalSend, Snapshot, StorageError as RaftStorageError};
 
 use crate::log_writer::LogWriter;
 use crate::metrics::LogMetrics;
+use crate::raft_log::unapplied::UnappliedCommands;
 use crate::raft_log::{AppliedEnd, CacheBudget, GroupLog};
 use crate::simulation::MemoryLog;
 use crate::snapshot::{Checkpoints, SnapshotBuilder, SnapshotView, StateIds};
@@ -26,7 +30,8 @@ use crate::storage::rocks::{BlockCache, RocksLog, RocksState, Tolerance};
 use crate::term::ElectionTerm;
 use crate::testing::Journal;
 use crate::types::{
-    Entry, LeaderId, LogId, Member, Payload, SnapshotMeta, StoredMembership, TypeConfig,
+    Command, Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership,
+    TypeConfig,
 };
 
 const ID: GroupId = GroupId { partition: 3, replica: 7 };
@@ -103,7 +108,7 @@ impl RaftStateMachine<TypeConfig> for Patient {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> io::Result<Option<Snapshot<LeaderId, u64, Member, SnapshotView>>> {
+    ) -> io::Result<Option<Snapshot<LeaderId, Membership, SnapshotView>>> {
         self.0.get_current_snapshot().await
     }
 }
@@ -166,4 +171,29 @@ async fn neither_log_nor_machine_takes_an_entry_when_one_before_it_is_missing() 
     assert_eq!(apply(0).await, Ok(()));
     assert_eq!(apply(2).await, expected(2, 1));
     assert_eq!(apply(0).await, expected(0, 1));
+}
+
+#[tokio::test]
+async fn openraft_holds_no_commands_while_a_long_log_is_applied() {
+    let (mut log, _machine) = Replicas::new(MemoryState::default()).open(MemoryLog::default());
+    let log_id = |index| LogId { leader_id: LeaderId { term: ElectionTerm(1), node_id: 7 }, index };
+    // Some batches end by their size, and the others by their number of entries.
+    let command =
+        |index: u64| Bytes::from(index.to_string().repeat(if index < 20 { 100_000 } else { 1 }));
+    let entry = |index: u64| {
+        let is_blank = index.is_multiple_of(7);
+        let payload =
+            if is_blank { Payload::Blank } else { Payload::Normal(Command(command(index))) };
+        Entry { log_id: log_id(index), payload }
+    };
+    log.append((0..200).map(entry), IOFlushed::noop()).await.unwrap();
+    let held: Vec<Entry> = log.entries_stream(0..200).await.try_collect().await.unwrap();
+    assert!(held.iter().map(|entry| entry.log_id).eq((0..200).map(log_id)));
+    let mut commands = UnappliedCommands::default();
+    for Entry { log_id, payload } in held {
+        let Payload::Normal(Command(omitted)) = payload else { continue };
+        assert_eq!(omitted.len(), 0);
+        assert!(commands.take(&log, log_id).unwrap() == command(log_id.index), "{log_id}");
+    }
+    assert!(commands.take(&log, log_id(200)).is_err());
 }

@@ -40,6 +40,8 @@ pub(crate) struct Surroundings {
     pub(crate) level_reads: AtomicU32,
     /// Whether a conflict of committed entries was reported.
     pub(crate) has_conflict: AtomicBool,
+    /// How often a leader was reported.
+    pub(crate) leader_reports: AtomicU32,
     refused: Mutex<BTreeMap<&'static str, u64>>,
 }
 
@@ -127,6 +129,10 @@ impl Environment for Surroundings {
 
     fn commits_conflict(&self, _group: model::machine::GroupId) {
         self.has_conflict.store(true, Ordering::SeqCst);
+    }
+
+    fn leader_elected(&self, _group: model::machine::GroupId, _node: u64, _term: u64) {
+        self.leader_reports.fetch_add(1, Ordering::SeqCst);
     }
 
     fn has_snapshot_room(&self) -> bool {

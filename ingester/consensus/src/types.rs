@@ -11,7 +11,7 @@ use openraft::impls::{
     BoxedErrorSource, InlineBatch, OneshotResponder, Vote as RaftVote, leader_id_adv,
 };
 use openraft::vote::RaftLeaderId;
-use openraft::{OptionalSend, RaftTypeConfig};
+use openraft::{ChangeMembers, OptionalSend, RaftTypeConfig};
 
 use crate::random::Runtime;
 use crate::term::ElectionTerm;
@@ -41,15 +41,15 @@ pub(crate) type Vote = RaftVote<LeaderId>;
 /// The id of an entry.
 pub(crate) type LogId = openraft::LogId<LeaderId>;
 /// An entry's content.
-pub(crate) type Payload = openraft::EntryPayload<Command, u64, Member>;
+pub(crate) type Payload = openraft::EntryPayload<Command, Membership>;
 /// An entry.
 pub(crate) type Entry = openraft::Entry<LeaderId, Payload>;
 /// The members of a group.
 pub(crate) type Membership = openraft::Membership<u64, Member>;
 /// The members of a group, and the entry that made them so.
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Member>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 /// What a snapshot covers.
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Member>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 
 impl RaftTypeConfig for TypeConfig {
     type D = Command;
@@ -59,6 +59,8 @@ impl RaftTypeConfig for TypeConfig {
     type Term = ElectionTerm;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = ChangeMembers<u64, Member>;
     type Payload = Payload;
     type Entry = openraft::Entry<<LeaderId as RaftLeaderId>::Committed, Payload>;
     type AsyncRuntime = Runtime;

@@ -59,7 +59,8 @@ fn claim_of(now: &RaftMetrics<TypeConfig>) -> Option<(LeaderClaim, Option<LogId>
     }
     // Until then, it may not know of everything that earlier leaders have committed.
     let committed = now.local_committed.filter(|committed| committed.leader_id == leader)?;
-    let Members { voters, is_changing, .. } = Members::of(&now.membership_config);
+    let Members { voters, is_changing, .. } =
+        Members::after(&now.committed_membership_config, &now.membership_config);
     let unapplied = (now.last_applied < Some(committed)).then_some(committed);
     (!is_changing).then_some((LeaderClaim { vote: leader.into(), voters }, unapplied))
 }

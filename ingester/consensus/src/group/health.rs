@@ -1,6 +1,7 @@
-//! Whether a replica still runs, how it begins anew, and what it has left lying about.
+//! Whether a replica still runs, how it restarts, and the cleanup of partial checkpoints.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use chassis::{Tasks, blocking};
 use model::TimestampMs;
@@ -17,8 +18,12 @@ impl<M: Machine> Group<M> {
     /// Why the replica has stopped although nobody told it to, if it has.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
-        match &self.metrics().borrow_watched().running_state {
-            Ok(()) | Err(Fatal::Stopped) => None,
+        let run = self.run.load();
+        match &run.raft.metrics().borrow_watched().running_state {
+            Ok(()) => None,
+            Err(Fatal::Stopped) if run.is_stop_requested.load(Ordering::Acquire) => None,
+            // A core that finds its state machine gone stops before it has received the error.
+            Err(Fatal::Stopped) => Some("its state machine has failed; see the log".to_owned()),
             Err(fatal) => Some(fatal.to_string()),
         }
     }

@@ -29,11 +29,11 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The members of a group, as its newest membership has them, committed or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
-    /// The nodes of the replicas that vote, by replica; while a change is under way, of both sides.
+    /// The nodes of the replicas that vote, by replica; in a joint membership, of both sides.
     pub voters: BTreeMap<u64, u64>,
     /// The nodes of those that only listen.
     pub learners: BTreeMap<u64, u64>,
-    /// Whether a change is half done; repeating it completes it.
+    /// Whether a change of the voters is unfinished; repeating it completes it.
     pub is_changing: bool,
     /// Whether a majority has still to agree that these are the members.
     pub is_proposed: bool,
@@ -49,6 +49,15 @@ impl Members {
                 if voters.contains(replica) { &mut members.voters } else { &mut members.learners };
             side.insert(*replica, *node);
         }
+        members
+    }
+
+    /// The `newest` members of a group whose last committed ones are `committed`.
+    pub(super) fn after(committed: &StoredMembership, newest: &StoredMembership) -> Self {
+        let mut members = Self::of(newest);
+        members.is_proposed = newest.log_id() != committed.log_id();
+        // openraft adds or removes a single voter without a joint membership.
+        members.is_changing |= members.is_proposed && !newest.voter_ids().eq(committed.voter_ids());
         members
     }
 
@@ -68,8 +77,7 @@ impl<M: Machine> Group<M> {
     pub fn members(&self) -> Members {
         let server = self.server_metrics();
         let now = server.borrow_watched();
-        let (newest, agreed) = (&now.membership_config, &now.committed_membership_config);
-        Members { is_proposed: newest.log_id() != agreed.log_id(), ..Members::of(newest) }
+        Members::after(&now.committed_membership_config, &now.membership_config)
     }
 
     /// As [`Group::members`], but asks the core: right after a start nothing else knows them.
@@ -117,7 +125,7 @@ impl<M: Machine> Group<M> {
         let change = ChangeMembers::ReplaceAllVoters(voters);
         self.renew_lease().await;
         let raft = self.raft();
-        // The second of its two entries needs the lease, too.
+        // A change with two entries needs the lease for the second one, too.
         let changed = pin!(raft.change_membership(change, keeps_others));
         let changed = self.with_heartbeats(changed).await;
         changed.map(|_| ()).map_err(|error| self.unchanged(error))

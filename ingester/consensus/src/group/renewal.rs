@@ -1,4 +1,4 @@
-//! Heartbeats on demand, for a leader without a tick ([`crate::liveness`]).
+//! Heartbeats on demand, for a quiescent leader ([`crate::liveness`]).
 //!
 //! openraft rejects writes unless a quorum has responded to it within its lease. Responses to entries renew the lease of a
 //! busy group. After a pause, the first write waits for one round of heartbeats.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use model::machine::GroupId;
 use openraft::{Config, Raft, SnapshotPolicy};
@@ -70,6 +70,8 @@ pub(super) struct Run {
     pub(super) sessions: GroupSessions,
     /// What it has logged, for whoever reads it.
     pub(super) commands: CommandReader,
+    /// Whether Varve has asked it to stop.
+    pub(super) is_stop_requested: AtomicBool,
     /// Closed once none of openraft's tasks holds the storage any more.
     pub(super) storage_use: watch::Receiver<()>,
 }
@@ -99,7 +101,7 @@ impl Run {
         let sessions = network.sessions().clone();
         let raft = Raft::new(id.replica, config, network, log, state)
             .await
-            .map_err(|fatal| stopped(fatal.to_string()))?;
+            .map_err(|error| stopped(error.to_string()))?;
         Ok(Self {
             raft,
             is_new,
@@ -110,6 +112,7 @@ impl Run {
             liveness,
             sessions,
             commands,
+            is_stop_requested: AtomicBool::new(false),
             storage_use,
         })
     }
@@ -133,7 +136,7 @@ fn config(election: ElectionTimeout) -> Config {
         max_payload_entries: 64,
         max_append_entries: Some(64),
         api_channel_size: Some(PROPOSALS_MAX),
-        api_batch_capacity: 64,
+        api_batch_capacity: Some(64),
         state_machine_channel_size: Some(64),
         // Who has lost what it had acknowledged gets it again, until another one takes its place.
         allow_log_reversion: Some(true),

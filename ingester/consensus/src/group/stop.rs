@@ -2,6 +2,7 @@
 //!
 //! openraft's last tasks end a moment after it says that it has stopped, or later: one may be waiting for a disk.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use model::machine::Machine;
@@ -22,7 +23,9 @@ impl<M: Machine> Group<M> {
 
     /// As [`Group::stop`], and waits no longer than `timeout` for what holds the storage.
     pub async fn stop_within(&self, timeout: Duration) {
+        self.run.load().is_stop_requested.store(true, Ordering::Release);
         self.replicas.remove(self.id);
+        self.run.load().liveness.stop();
         self.leadership.set_leads(false);
         // The only error is that the core's task has ended already.
         self.raft().shutdown().await.ok();

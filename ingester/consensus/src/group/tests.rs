@@ -235,6 +235,16 @@ async fn a_replica_that_panics_on_an_entry_stops_and_names_it() {
 }
 
 #[tokio::test]
+async fn a_core_that_stops_without_an_error_has_failed_unless_it_was_asked_to() {
+    let node = Disk::default().boot().await;
+    node.group.raft().shutdown().await.unwrap();
+    assert!(node.group.failure().is_some());
+    node.group.stop().await;
+    assert_eq!(node.group.failure(), None);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_replica_that_cannot_read_what_an_entry_needs_stops_and_applies_it_when_it_is_opened() {
     let disk = Disk::default();
     let node = disk.boot().await;

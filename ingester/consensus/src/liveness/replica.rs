@@ -1,4 +1,4 @@
-//! What heartbeats between nodes have confirmed for one replica, and whether it needs openraft's tick.
+//! What heartbeats between nodes have confirmed for one replica, and whether it needs openraft's timers.
 //!
 //! | | is listed in heartbeats | is quiescent |
 //! |---|---|---|
@@ -39,12 +39,12 @@ struct Shared {
     state: Mutex<State>,
     /// The followers on nodes that cannot be reached.
     disconnected: watch::Sender<BTreeSet<u64>>,
+    has_stopped: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     is_quiescent: bool,
-    has_stopped: bool,
     /// The newest leader that the replica knows, which may be itself.
     leader: Option<LeaderId>,
     term: Term,
@@ -68,7 +68,7 @@ struct Term {
     committed: Option<(u64, Instant)>,
     /// The oldest and the newest request that openraft has no quorum's response for yet.
     expected: Option<(Instant, Instant)>,
-    /// openraft accepts no writes from then on, even if the transfer fails.
+    /// openraft accepts no more writes in this term. If the transfer fails, its election timer ends the term.
     is_transferring: bool,
 }
 
@@ -112,6 +112,7 @@ impl ReplicaLiveness {
             lease: Duration::from_millis(election.range_ms().end),
             state: Mutex::default(),
             disconnected: watch::Sender::default(),
+            has_stopped: watch::Sender::default(),
         }))
     }
 
@@ -135,7 +136,7 @@ impl ReplicaLiveness {
         (state.leader == Some(leader)).then(|| MutexGuard::map(state, |state| &mut state.term))
     }
 
-    /// Whether the last round switched its tick off.
+    /// Whether the last round switched its timers off.
     pub(crate) fn is_quiescent(&self) -> bool {
         self.0.state.lock().is_quiescent
     }
@@ -146,14 +147,20 @@ impl ReplicaLiveness {
 
     /// The replica has stopped. Its replication tasks must not wait any longer, because they hold its storage.
     pub(crate) fn stop(&self) {
-        self.0.state.lock().has_stopped = true;
+        self.0.has_stopped.send_replace(true);
         self.set_quiescent(false);
         self.set_disconnected(BTreeSet::new());
     }
 
     /// Whether it has stopped. openraft's metrics do not show that after a panic of its core.
     pub(super) fn has_stopped(&self) -> bool {
-        self.0.state.lock().has_stopped
+        *self.0.has_stopped.borrow()
+    }
+
+    /// Completes when the replica has stopped.
+    pub(crate) async fn stopped(&self) {
+        // It never fails: `self` holds the sender.
+        self.0.has_stopped.subscribe().wait_for(|has_stopped| *has_stopped).await.ok();
     }
 
     fn set_disconnected(&self, followers: BTreeSet<u64>) {

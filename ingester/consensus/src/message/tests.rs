@@ -83,7 +83,7 @@ fn answers_keep_their_meaning() {
         assert_eq!(take_appended(put_appended(&outcome)), Ok(outcome));
     }
     let request = VoteRequest::new(vote(3), Some(log_id(2, 6)));
-    assert_eq!(take_vote_request(put_vote_request(&request)), Ok(request));
+    assert_eq!(take_vote_request(put_vote_request(&request), vote(2)), Ok(request));
     let answer = VoteResponse::new(vote(3), None, true);
     assert_eq!(take_vote_answer(put_vote_answer(&answer)), Ok(answer));
     let request = TransferLeaderRequest::new(vote(3), 9, Some(log_id(2, 6)));
@@ -93,6 +93,19 @@ fn answers_keep_their_meaning() {
     for answer in [Ok(()), Err(changed), Err(short)] {
         assert_eq!(take_transferred(&request, put_transferred(&answer)), Ok(answer));
     }
+}
+
+#[test]
+fn a_leadership_transfer_is_understood_by_both_versions() {
+    let authorized_by = |leader| VoteRequest {
+        leadership_transfer_from: Some(vote(leader)),
+        ..VoteRequest::new(vote(3), None)
+    };
+    let sent = put_vote_request(&authorized_by(1));
+    assert!(sent.is_transfer, "0.5.0 reads only this field");
+    assert_eq!(take_vote_request(sent, vote(2)), Ok(authorized_by(1)));
+    let released = wire::VoteRequest { transfer_from: None, ..sent };
+    assert_eq!(take_vote_request(released, vote(2)), Ok(authorized_by(2)));
 }
 
 #[test]

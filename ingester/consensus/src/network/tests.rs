@@ -187,7 +187,7 @@ async fn a_vote_that_nobody_needs_does_not_say_how_long_elections_take() {
         let vote =
             Vote { leader_id: LeaderId { term: ElectionTerm(1), node_id: 1 }, committed: false };
         let ask = async |to| {
-            let request = VoteRequest { vote, last_log_id: None, leadership_transfer: false };
+            let request = VoteRequest::new(vote, None);
             let mut peer = network.peer(to, &Member { node: NODE }, false);
             peer.vote(request, RPCOption::new(SOON)).await.unwrap().vote_granted
         };
@@ -240,6 +240,18 @@ async fn a_call_ends_with_whoever_waits_for_its_answers_however_slow_the_followe
         tokio::time::timeout(SOON, becomes(true)).await.expect("they are let go");
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn answers_end_with_the_first_one_that_is_not_a_success() {
+    let leader_id = LeaderId { term: ElectionTerm(2), node_id: 2 };
+    let higher = openraft::raft::AppendError::HigherVote(Vote { leader_id, committed: true });
+    for failure in [Ok(Err(higher)), Err(unreachable("refused"))] {
+        let liveness = liveness();
+        let answers = stream::iter([Ok(Ok(None)), failure]).chain(stream::pending());
+        let count = until_failure(answers.boxed(), &liveness).count();
+        assert_eq!(tokio::time::timeout(SOON, count).await, Ok(2));
+    }
 }
 
 #[tokio::test]

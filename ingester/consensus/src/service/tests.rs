@@ -2,6 +2,7 @@
 
 mod claim;
 mod early_election;
+mod hung_disk;
 mod level;
 mod liveness;
 mod lost;
@@ -11,10 +12,12 @@ mod resume;
 mod room;
 mod slow;
 mod stopping;
+mod votes;
 mod zones;
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use chassis::Context;
@@ -32,7 +35,6 @@ use tonic::Code;
 use super::*;
 use crate::codec::{Applied, encode_applied};
 use crate::group::Group;
-use crate::lease::VOTE_DELAY;
 use crate::node::RaftNode;
 use crate::simulation::MemoryLog;
 use crate::storage::log::{LogRead as _, LogStore};
@@ -278,7 +280,25 @@ async fn members_are_proposed_until_a_majority_of_them_has_agreed() {
     let proposed = until("proposed", || leader.members().is_proposed);
     futures::future::select(std::pin::pin!(change), std::pin::pin!(proposed)).await;
     assert!(leader.members().is_proposed, "one of two has agreed");
+    assert!(leader.members().is_changing);
+    assert_eq!(leader.claim_leadership().await, None);
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_does_not_report_its_leader_for_each_entry() {
+    let nodes = [Node::start(1).await, Node::start(2).await];
+    introduce(&nodes);
+    nodes[0].group.add_learner(2, 2).await.unwrap();
+    for count in 1..=50 {
+        nodes[0].group.execute(Bytes::from_static(b"a")).await.unwrap();
+        until("it is logged", || nodes[1].group.status().last_index > Some(count + 1)).await;
+    }
+    let reports = nodes[1].surroundings.leader_reports.load(Ordering::SeqCst);
+    assert!((1..10).contains(&reports), "{reports} reports");
+    for node in nodes {
+        node.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -328,59 +348,6 @@ async fn a_leader_answers_by_its_lease_for_a_moment_after_it_was_heard() {
     trio.propose("b").await;
     trio.all_have("ab").await;
     trio.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn who_restarts_votes_for_nobody_until_no_leader_counts_on_it() {
-    let mut trio = Trio::form().await;
-    let disk = trio.nodes.remove(1).stop().await;
-    for node in trio.nodes {
-        node.stop().await;
-    }
-    let begun = Instant::now();
-    let node = Node::start_on(disk, 2, "127.0.0.1:0").await;
-    let address = node.address();
-    let channel = Dialer::new(node.context.tasks.clone(), None).channel(&address).unwrap();
-    let saved_term = node.group.saved_vote().unwrap().term;
-    let is_granted = async |terms_later: u64, is_transfer: bool| {
-        let term = saved_term + terms_later;
-        let way = Way { cluster: CLUSTER.to_vec().into(), partition: 0, from: 3, to: 2 };
-        let vote = Some(Vote { term, leader: 3, committed: false });
-        let last = Some(LogId { term, leader: 3, index: term });
-        let question = Some(Question::Vote(VoteRequest { vote, last, is_transfer }));
-        let calls =
-            Calls { calls: vec![Call { way: Some(way), number: 1, question }], heartbeat: None };
-        let answers = RaftClient::new(channel.clone()).control(stream::iter([calls])).await;
-        let answers = answers.unwrap().into_inner().message().await.unwrap().unwrap().answers;
-        match answers.into_iter().next().unwrap().answer.unwrap() {
-            Answer::Vote(answer) => answer.is_granted,
-            Answer::Refusal(reason) => {
-                assert_eq!(reason, "the replica has just started, and does not vote yet");
-                false
-            }
-            other => panic!("{other:?}"),
-        }
-    };
-    let is_early = is_granted(1_000, false).await;
-    assert!(!is_early || begun.elapsed() >= VOTE_DELAY);
-    assert!(is_granted(2_000, true).await, "the leader itself has asked for it");
-    let granted = async {
-        while !is_granted(3_000, false).await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(SOON, granted).await.unwrap();
-    assert!(begun.elapsed() >= VOTE_DELAY, "{:?}", begun.elapsed());
-    // As when a replica is opened again that has stopped by itself.
-    let way = Way { cluster: CLUSTER.to_vec().into(), partition: 0, from: 3, to: 2 };
-    let (id, replicas) = (node.group.id(), &node.raft.replicas);
-    let replica = replicas.find(&way).unwrap();
-    let begun = Instant::now();
-    replicas.remove(id);
-    replicas.add(id, replica);
-    let is_early = is_granted(4_000, false).await;
-    assert!(!is_early || begun.elapsed() >= VOTE_DELAY);
-    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

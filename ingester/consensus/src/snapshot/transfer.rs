@@ -27,7 +27,7 @@ use super::partial::PartialSnapshot;
 use super::spans::{ReceivedSpans, SpanFilter};
 use super::{Checkpoints, SnapshotView, delete_state, meta};
 use crate::codec::{self, Applied};
-use crate::types::{LeaderId, Member};
+use crate::types::{LeaderId, Membership};
 
 /// About what one piece holds; a single row may be larger.
 const PIECE_BYTES: usize = 256 << 10;
@@ -295,7 +295,7 @@ impl SnapshotReceiver {
     pub(crate) fn finish(
         mut self,
         sent: u64,
-    ) -> Result<Snapshot<LeaderId, u64, Member, SnapshotView>, TransferError> {
+    ) -> Result<Snapshot<LeaderId, Membership, SnapshotView>, TransferError> {
         // From here on it is all or nothing.
         self.is_resumable = false;
         if self.rows != sent {

@@ -35,6 +35,10 @@ async fn an_idle_group_sends_nothing_and_stays_healthy_and_writable() {
     let trio = Trio::form().await;
     let leader = &trio.nodes[until_idle(&trio).await].group;
     let followers = || (1..=3).filter(|replica| *replica != leader.id().replica);
+    for node in &trio.nodes {
+        let raft = node.raft.replicas.cores().remove(0);
+        assert!(!raft.runtime_config().is_elect_enabled(), "followers would ask for votes");
+    }
     assert!(leader.has_quorum());
     assert!(followers().all(|replica| leader.is_caught_up(replica)));
     leader.execute(Bytes::from_static(b"b")).await.unwrap();
