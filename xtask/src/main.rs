@@ -21,6 +21,7 @@ mod greeting;
 mod instructions;
 mod loadtest;
 mod machine;
+mod notices;
 mod pages;
 mod process;
 mod servers;
@@ -69,7 +70,8 @@ enum Command {
     /// Format the code, apply clippy's fixes, and regenerate documents.
     #[command(after_help = "These commands regenerate one kind of file:
   cargo xtask dashboards         Grafana's dashboards, from xtask/src/dashboards
-  cargo xtask benchmark-chart    the chart of docs/benchmarks.md, from its first table")]
+  cargo xtask benchmark-chart    the chart of docs/benchmarks.md, from its first table
+  cargo xtask notices            deploy/NOTICES.txt, from the linked libraries")]
     Fix,
     /// Run a benchmark.
     #[command(subcommand)]
@@ -109,6 +111,9 @@ enum Command {
     /// Draw the chart of the benchmarks again, after their first table has changed.
     #[command(hide = true)]
     BenchmarkChart,
+    /// Generate the license notices again, after a dependency has changed.
+    #[command(hide = true)]
+    Notices,
     /// Check the house rules that the compiler does not enforce.
     #[command(hide = true)]
     Tidy,
@@ -154,6 +159,7 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
         Command::Dev(dev) => dev.run(&cargo, Profile::Dev),
         Command::Dashboards => dashboards::write(&build::root()),
         Command::BenchmarkChart => benchmark_chart::write(&build::root()),
+        Command::Notices => notices::write(&build::root()),
         Command::Tidy => tidy::run(&build::root()),
         Command::Greet(greet) => greet.run(),
     }

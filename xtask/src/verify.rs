@@ -8,7 +8,7 @@ use crate::build::{self, Cargo};
 use crate::checks::Checks;
 use crate::process::{output, succeed};
 use crate::suite::Test;
-use crate::{benchmark_chart, dashboards, servers, tidy};
+use crate::{benchmark_chart, dashboards, notices, servers, tidy};
 
 /// Everything that is compiled: tests and benches, and with the features (each is called `bench`) what
 /// only benches see.
@@ -94,6 +94,7 @@ pub(crate) fn fix(cargo: &Cargo) -> Result<()> {
     succeed(&mut cargo.command(&["fmt", "--all"]))?;
     dashboards::write(&build::root())?;
     benchmark_chart::write(&build::root())?;
+    notices::write(&build::root())?;
     let reference = ["--workspace", "--test", "inside", "--", "reference", "--include-ignored"];
     succeed(build.command(&["test"]).args(reference).env("UPDATE_EXPECT", "1"))
 }
