@@ -2142,6 +2142,7 @@ paths:
   /assets/app.css: { $ref: "#/components/pathItems/Asset" }
   /assets/icon.svg: { $ref: "#/components/pathItems/Asset" }
   /assets/licenses.txt: { $ref: "#/components/pathItems/Asset" }
+  /assets/notices.txt: { $ref: "#/components/pathItems/Asset" }
 components:
   securitySchemes:
     basic: { type: http, scheme: basic }

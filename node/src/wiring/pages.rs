@@ -50,9 +50,10 @@ const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
 const SVG: &str = "image/svg+xml";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
+const TEXT: &str = "text/plain; charset=utf-8";
 
-/// What the pages load: path, media type and contents.
-const ASSETS: [(&str, &str, &[u8]); 8] = [
+/// What the pages load or link to: path, media type and contents.
+const ASSETS: [(&str, &str, &[u8]); 9] = [
     ("/assets/app.js", SCRIPT, include_bytes!("../../../ui/dist/assets/app.js")),
     ("/assets/shared.js", SCRIPT, include_bytes!("../../../ui/dist/assets/shared.js")),
     ("/assets/dashboards.js", SCRIPT, include_bytes!("../../../ui/dist/assets/dashboards.js")),
@@ -60,11 +61,8 @@ const ASSETS: [(&str, &str, &[u8]); 8] = [
     ("/assets/plot.js", SCRIPT, include_bytes!("../../../ui/dist/assets/plot.js")),
     ("/assets/app.css", CSS, include_bytes!("../../../ui/dist/assets/app.css")),
     ("/assets/icon.svg", SVG, include_bytes!("../../../ui/dist/assets/icon.svg")),
-    (
-        "/assets/licenses.txt",
-        "text/plain; charset=utf-8",
-        include_bytes!("../../../ui/dist/assets/licenses.txt"),
-    ),
+    ("/assets/licenses.txt", TEXT, include_bytes!("../../../ui/dist/assets/licenses.txt")),
+    ("/assets/notices.txt", TEXT, include_bytes!("../../../deploy/NOTICES.txt")),
 ];
 
 /// A page runs nothing but these files and talks to nobody but its node, whatever a label says.
@@ -177,9 +175,10 @@ mod tests {
     }
 
     #[test]
-    fn every_file_that_is_built_is_served() {
+    fn every_file_that_is_built_and_the_notices_are_served() {
         let built = std::fs::read_dir("../ui/dist/assets").unwrap();
         let built = built.map(|file| format!("/assets/{}", file.unwrap().file_name().display()));
+        let built = built.chain(["/assets/notices.txt".to_owned()]);
         let served = ASSETS.map(|(path, ..)| path.to_owned());
         assert_eq!(built.collect::<BTreeSet<_>>(), served.into());
     }

@@ -40,7 +40,7 @@ export function StatusPage() {
                   facts={[
                     ["Varve", applicationVersion],
                     ["Prometheus API version", version],
-                    ["UI libraries", <a href="assets/licenses.txt">Licenses</a>],
+                    ["Libraries", <a href="assets/notices.txt">License notices</a>],
                   ]}
                 />
               )}
