@@ -22,6 +22,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The contents of the tarball besides the program. The configuration finds its rules by a relative path.
 const BUNDLED: &[&str] = &[
     "LICENSE",
+    "deploy/NOTICES.txt",
     "deploy/grafana",
     "deploy/prometheus.yml",
     "deploy/rules",
