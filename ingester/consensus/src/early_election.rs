@@ -1,4 +1,4 @@
-//! An election as soon as the lease has ended, when the leader's process has died.
+//! An election as soon as the lease has ended, when the leader's process has died, or a follower has started.
 //!
 //! ```text
 //!  leader    ── killed ✕
@@ -11,7 +11,8 @@
 //! is nothing to wait for but the promise to vote for nobody else ([`crate::lease`]).
 //!
 //! Nothing rests on the guess. A replica only asks for pre-votes, and they are neither requested nor granted
-//! while it hears a leader. So it does no harm that all followers of a node try when any connection breaks.
+//! while it hears a leader. So it does no harm that all followers of a node try when any connection breaks. They also try
+//! after their start, which begins with a lease: when all nodes restart, there is no leader to wait for.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -56,17 +57,24 @@ impl Drop for HeartbeatStream {
         if self.tasks.stop_token().is_cancelled() || Handle::try_current().is_err() {
             return;
         }
-        let (broken, stopping) = (Instant::now(), self.tasks.stopping());
-        let mut elections = Vec::new();
-        self.replicas.for_each(|_, replica| elections.push(stand(replica.clone(), broken)));
-        self.tasks.spawn("raft-early-election", async move {
-            select(pin!(join_all(elections)), pin!(stopping)).await;
-        });
+        let mut replicas = Vec::new();
+        self.replicas.for_each(|_, replica| replicas.push(replica.clone()));
+        begin(replicas, &self.tasks);
     }
 }
 
-/// Has a follower ask for pre-votes at its turns, as long as it follows whom it did when the connection was `broken`.
-async fn stand(replica: LocalReplica, broken: Instant) {
+/// Has the followers among `replicas` ask for pre-votes after one lease from now.
+pub(crate) fn begin(replicas: Vec<LocalReplica>, tasks: &Tasks) {
+    let now = Instant::now();
+    let elections = join_all(replicas.into_iter().map(move |replica| stand(replica, now)));
+    let stopping = tasks.stopping();
+    tasks.spawn("raft-early-election", async move {
+        select(pin!(elections), pin!(stopping)).await;
+    });
+}
+
+/// Has a follower ask for pre-votes at its turns, as long as it follows the leader that it had at `since`.
+async fn stand(replica: LocalReplica, since: Instant) {
     let raft = &replica.raft;
     let watch = raft.server_metrics();
     let then = watch.borrow_watched().clone();
@@ -75,7 +83,7 @@ async fn stand(replica: LocalReplica, broken: Instant) {
         then.membership_config.voter_ids().filter(|voter| *voter != leader).collect();
     let lease = Duration::from_millis(raft.config().election_timeout_max);
     for turn in turns(&followers, then.id, lease) {
-        sleep_until(broken + turn).await;
+        sleep_until(since + turn).await;
         let is_same = watch.borrow_watched().vote == then.vote;
         if is_same && replica.vote_rejection().is_some() {
             continue;
@@ -86,7 +94,7 @@ async fn stand(replica: LocalReplica, broken: Instant) {
     }
 }
 
-/// How long after the connection has broken `replica` stands; never if it is not among the `followers` that vote.
+/// The delays after which `replica` stands; never if it is not among the `followers` that vote.
 fn turns(followers: &[u64], replica: u64, lease: Duration) -> Vec<Duration> {
     let order = (0..ROUNDS).flat_map(|_| followers).zip(0..);
     let own = order.filter(|(follower, _)| **follower == replica);

@@ -9,6 +9,7 @@ pub(crate) mod claim;
 pub(crate) mod fence;
 mod follower_lag;
 mod health;
+mod leadership;
 pub(crate) mod members;
 mod progress;
 mod purge;
@@ -21,7 +22,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -39,17 +40,17 @@ use openraft::{LinearizerOption, Raft, RaftMetrics, ReadPolicy};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 use crate::codec::Applied;
-use crate::lease;
 use crate::log_writer::ProposalCount;
 use crate::replicas::{LocalReplica, Replicas};
 use crate::snapshot::Checkpoints;
 use crate::state_machine::StateMachine;
 use crate::transport::Transport;
 use crate::types::{Command, Member, TypeConfig};
+use crate::{early_election, lease};
 use fence::TermFence;
+use leadership::Leadership;
 use run::{LogParts, Run, RunParts};
 
 /// How long a checkpoint may take before it is asked for once more.
@@ -95,16 +96,6 @@ pub struct Group<M> {
     /// What the checkpoint before the last one covers; the log is kept from there for followers.
     covered: Mutex<Option<u64>>,
     lags: Mutex<follower_lag::FollowerLags>,
-}
-
-/// Whether this replica leads, for whoever cannot wait.
-#[derive(Debug, Default)]
-struct Leadership {
-    leads: AtomicBool,
-    /// Since when.
-    since: Mutex<Option<Instant>>,
-    /// It is the only voter, leads, and has applied its log. Taken away before another voter joins.
-    is_alone: AtomicBool,
 }
 
 /// A command on its way through a group. Whoever drops it does not take it back.
@@ -205,13 +196,20 @@ impl<M: Machine> Group<M> {
 
     /// Takes messages from now on. The only voter leads at once.
     async fn take_part(&self, is_new: bool, tasks: &Tasks) -> Result<(), GroupError> {
-        let (checkpoints, committed) = (Arc::clone(&self.checkpoints), self.run.load().committed);
-        let (raft, liveness) = (self.raft(), self.run.load().liveness.clone());
-        let log = self.run.load().commands.clone();
-        self.replicas.add(self.id, LocalReplica { raft, checkpoints, committed, log, liveness });
+        let run = self.run.load_full();
+        let replica = LocalReplica {
+            raft: run.raft.clone(),
+            checkpoints: Arc::clone(&self.checkpoints),
+            committed: run.committed,
+            log: run.commands.clone(),
+            liveness: run.liveness.clone(),
+        };
+        self.replicas.add(self.id, replica.clone());
         let members = self.members_at_start().await?;
         if members.is_only_voter(self.id.replica) {
             self.lead_alone(is_new).await?;
+        } else {
+            early_election::begin(vec![replica], tasks);
         }
         self.follow_leadership(tasks);
         Ok(())
@@ -278,43 +276,6 @@ impl<M: Machine> Group<M> {
                 return Err(self.stopped(&Fatal::Stopped));
             }
         }
-    }
-
-    /// Keeps `leadership` up to date, and lets the node know who leads.
-    fn follow_leadership(&self, tasks: &Tasks) {
-        let mut server = self.server_metrics();
-        let (id, leadership) = (self.id, Arc::clone(&self.leadership));
-        let environment = Arc::clone(self.transport.environment());
-        let changes = self.replicas.changes().clone();
-        let mut seen = None;
-        let mut look = move |server: &RaftServerMetrics<TypeConfig>| {
-            // On a follower, the time of the last contact changes with every message.
-            let current = RaftServerMetrics { last_leader_contact: None, ..server.clone() };
-            if seen.as_ref() == Some(&current) {
-                return;
-            }
-            seen = Some(current);
-            leadership.set_leads(server.state.is_leader());
-            changes.send_replace(());
-            if let Some(node) = members::leader_node(server) {
-                environment.leader_elected(id, node, server.vote.leader_id.term.0);
-            }
-        };
-        let leadership = Arc::clone(&self.leadership);
-        let liveness = self.run.load().liveness.clone();
-        let follow = async move {
-            look(&server.borrow_watched());
-            while server.changed().await.is_ok() {
-                look(&server.borrow_watched());
-            }
-            leadership.set_leads(false);
-            liveness.stop();
-        };
-        let stopping = tasks.stopping();
-        let following = tasks.spawn("raft-leadership", async move {
-            futures::future::select(std::pin::pin!(follow), std::pin::pin!(stopping)).await;
-        });
-        *self.following.lock() = Some(following);
     }
 
     /// The machine; what it shows is current while [`Group::may_read`] holds, and right after
@@ -454,17 +415,6 @@ impl<M> fmt::Debug for Group<M> {
             .field("id", &self.id)
             .field("leadership", &self.leadership)
             .finish_non_exhaustive()
-    }
-}
-
-impl Leadership {
-    fn set_leads(&self, leads: bool) {
-        if self.leads.swap(leads, Ordering::AcqRel) != leads {
-            *self.since.lock() = leads.then(Instant::now);
-        }
-        if !leads {
-            self.is_alone.store(false, Ordering::Release);
-        }
     }
 }
 

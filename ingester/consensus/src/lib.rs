@@ -35,6 +35,7 @@ mod election;
 mod environment;
 mod fork;
 mod group;
+mod heartbeat;
 mod identity;
 mod integrity;
 mod lease;

@@ -26,6 +26,7 @@ use tonic::Status;
 use crate::codec::Applied;
 use crate::commit_conflict::{contradicts, snapshot_contradicts};
 use crate::environment::Environment;
+use crate::heartbeat;
 use crate::liveness::replica::ReplicaLiveness;
 use crate::message::{self, Malformed};
 use crate::raft_log::commands::CommandReader;
@@ -233,7 +234,7 @@ impl Replicas {
         Ok(match call.question.ok_or(Malformed::Lacks("question"))? {
             Question::Heartbeat(request) => {
                 let request = message::take_append(message::sender(&way), request)?;
-                let outcome = raft.append_entries(request).await?;
+                let outcome = heartbeat::answer(raft, request).await?;
                 Answer::Heartbeat(message::put_appended(&outcome.map_err(Into::into)))
             }
             Question::Vote(request) => {
@@ -337,7 +338,7 @@ impl Replicas {
 }
 
 impl LocalReplica {
-    /// The replica's current vote, which may not be saved yet.
+    /// The replica's vote, as its core has last published it.
     pub(crate) fn vote(&self) -> Vote {
         self.raft.server_metrics().borrow_watched().vote
     }

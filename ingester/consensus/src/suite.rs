@@ -187,6 +187,7 @@ async fn openraft_holds_no_commands_while_a_long_log_is_applied() {
         Entry { log_id: log_id(index), payload }
     };
     log.append((0..200).map(entry), IOFlushed::noop()).await.unwrap();
+    log.save_committed(Some(log_id(199))).await.unwrap();
     let held: Vec<Entry> = log.entries_stream(0..200).await.try_collect().await.unwrap();
     assert!(held.iter().map(|entry| entry.log_id).eq((0..200).map(log_id)));
     let mut commands = UnappliedCommands::default();

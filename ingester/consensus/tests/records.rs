@@ -235,9 +235,10 @@ async fn a_learner_an_empty_replica_and_one_in_a_joint_configuration_can_take_ov
     cluster.set("colour", "red").await;
     cluster.all_show("colour", "red").await;
     let founder = &cluster.nodes[&1].records;
+    founder.add_learner(8, 8).await.unwrap();
     founder.add_learner(9, 9).await.unwrap();
     tokio::select! {
-        changed = founder.set_voters(BTreeSet::from([1, 9]), false) => panic!("{changed:?} without node 9"),
+        changed = founder.set_voters(BTreeSet::from([1, 8, 9]), false) => panic!("{changed:?} without 8 and 9"),
         () = until("a joint configuration", || founder.members().is_changing) => {}
     }
     cluster.start(3).await;

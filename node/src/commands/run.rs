@@ -27,7 +27,7 @@ use crate::wiring::roles::{Node, TASKS_DEADLINE};
 /// usual when a leader is elected. Whoever wants fewer lines still wants to know who has changed what.
 ///
 /// `raft_inner`, `stream_append` and the heartbeat worker log an error for each call to a replica that has stopped, also on
-/// a shutdown or after a split. A replica that fails is logged by `openraft::core::raft_core`, and by the ingester when it
+/// a shutdown or after a split. A replica that fails is logged by `openraft::core`, and by the ingester when it
 /// opens the replica again.
 ///
 /// `object_store` logs each retry, and returns the final error to its caller.

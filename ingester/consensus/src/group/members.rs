@@ -14,7 +14,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftServerMetrics;
 use openraft::{ChangeMembers, Instant, RaftMetrics, RaftState};
 
-use super::{Group, GroupError};
+use super::{Group, GroupError, READ_TIMEOUT};
 use crate::types::{Member, StoredMembership, TypeConfig};
 
 /// Entries that a learner may lack when it becomes a voter; it gets them within a round or two.
@@ -33,7 +33,7 @@ pub struct Members {
     pub voters: BTreeMap<u64, u64>,
     /// The nodes of those that only listen.
     pub learners: BTreeMap<u64, u64>,
-    /// Whether a change of the voters is unfinished; repeating it completes it.
+    /// Whether a change of the voters is uncommitted or half done.
     pub is_changing: bool,
     /// Whether a majority has still to agree that these are the members.
     pub is_proposed: bool,
@@ -106,7 +106,7 @@ impl<M: Machine> Group<M> {
     /// When this replica does not lead, or another change is under way.
     pub async fn add_learner(&self, replica: u64, node: u64) -> Result<(), GroupError> {
         let raft = self.raft();
-        self.renew_lease().await;
+        self.prepare_change().await;
         let added = raft.add_learner(replica, Member { node }, false).await;
         added.map(|_| ()).map_err(|error| self.unchanged(error))
     }
@@ -115,7 +115,7 @@ impl<M: Machine> Group<M> {
     /// listening if `keeps_others`, or leave the group.
     ///
     /// # Errors
-    /// As [`Group::add_learner`]. The change may be half done then, and is completed by repeating it.
+    /// As [`Group::add_learner`]. The change may be half done then, and is completed by repeating it once it is committed.
     pub async fn set_voters(
         &self,
         voters: BTreeSet<u64>,
@@ -123,7 +123,7 @@ impl<M: Machine> Group<M> {
     ) -> Result<(), GroupError> {
         self.leadership.is_alone.store(false, Ordering::Release);
         let change = ChangeMembers::ReplaceAllVoters(voters);
-        self.renew_lease().await;
+        self.prepare_change().await;
         let raft = self.raft();
         // A change with two entries needs the lease for the second one, too.
         let changed = pin!(raft.change_membership(change, keeps_others));
@@ -137,7 +137,7 @@ impl<M: Machine> Group<M> {
     /// As [`Group::add_learner`].
     pub async fn remove_learner(&self, learner: u64) -> Result<(), GroupError> {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([learner]));
-        self.renew_lease().await;
+        self.prepare_change().await;
         let changed = self.raft().change_membership(change, true).await;
         changed.map(|_| ()).map_err(|error| self.unchanged(error))
     }
@@ -209,6 +209,17 @@ impl<M: Machine> Group<M> {
         }
         let steps_back = self.wait_until(|now| !now.state.is_leader());
         matches!(tokio::time::timeout(TRANSFER_TIMEOUT, steps_back).await, Ok(Ok(())))
+    }
+
+    /// Waits, for a limited time, until openraft accepts a change of members. That needs a lease, and a committed entry
+    /// of this leader.
+    async fn prepare_change(&self) {
+        let has_committed = self.wait_until(|now| {
+            !now.state.is_leader()
+                || now.local_committed.is_some_and(|last| last.leader_id == now.vote.leader_id)
+        });
+        tokio::time::timeout(READ_TIMEOUT, has_committed).await.ok();
+        self.renew_lease().await;
     }
 
     fn unchanged(&self, error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> GroupError {

@@ -16,7 +16,7 @@ use crate::types::{Command, Entry, LogId, Payload};
 /// Entries in one read, unless they have more than [`BATCH_BYTES`].
 const BATCH_ENTRIES: u64 = 64;
 
-/// Entries that were read ahead. Valid only for entries that were committed before it was created.
+/// Committed entries that were read ahead.
 #[derive(Debug, Default)]
 pub(crate) struct UnappliedCommands(vec::IntoIter<Entry>);
 
@@ -28,7 +28,10 @@ impl UnappliedCommands {
     pub(crate) fn take(&mut self, log: &GroupLog, id: LogId) -> Result<Bytes, StorageError> {
         let mut found = self.0.find(|entry| entry.log_id == id);
         if found.is_none() {
-            self.0 = log.read(id.index..id.index + BATCH_ENTRIES, BATCH_BYTES)?.into_iter();
+            // A new leader may remove uncommitted entries during the read.
+            let committed = log.shared.inner.lock().committed.map_or(0, |last| last.index);
+            let last = committed.clamp(id.index, id.index + BATCH_ENTRIES - 1);
+            self.0 = log.read(id.index..last + 1, BATCH_BYTES)?.into_iter();
             found = self.0.find(|entry| entry.log_id == id);
         }
         match found.map(|entry| entry.payload) {

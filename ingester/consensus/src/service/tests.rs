@@ -281,7 +281,6 @@ async fn members_are_proposed_until_a_majority_of_them_has_agreed() {
     futures::future::select(std::pin::pin!(change), std::pin::pin!(proposed)).await;
     assert!(leader.members().is_proposed, "one of two has agreed");
     assert!(leader.members().is_changing);
-    assert_eq!(leader.claim_leadership().await, None);
     node.stop().await;
 }
 

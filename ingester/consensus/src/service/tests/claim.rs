@@ -50,10 +50,11 @@ async fn a_leader_makes_no_claim_while_its_voters_change() {
     let node = Node::start(1).await;
     let claim = node.group.claim_leadership().await.unwrap();
     assert_eq!(Some(claim.vote), node.group.saved_vote());
-    // Node 2 does not exist, so the change never ends.
+    // Nodes 2 and 3 do not exist, so the joint membership never ends.
     node.group.add_learner(2, 2).await.unwrap();
+    node.group.add_learner(3, 3).await.unwrap();
     {
-        let changing = pin!(node.group.set_voters(BTreeSet::from([1, 2]), false));
+        let changing = pin!(node.group.set_voters(BTreeSet::from([1, 2, 3]), false));
         let has_begun = pin!(until("the change", || node.group.members().is_changing));
         futures::future::select(changing, has_begun).await;
     }

@@ -5,9 +5,9 @@ use parking_lot::Condvar;
 
 use super::*;
 use crate::simulation::LogLayer;
-use crate::storage::log::LogOp;
+use crate::storage::log::{LogOp, Mark};
 
-/// A log whose syncs wait while it hangs, for at most [`SOON`].
+/// A log whose syncs wait while it hangs, for at most [`SOON`]. It begins to hang when a snapshot is installed.
 #[derive(Debug)]
 struct HangingLog {
     inner: Arc<dyn LogStore>,
@@ -15,7 +15,6 @@ struct HangingLog {
     resumed: Condvar,
 }
 
-/// Two voters. The follower has received an entry that it cannot sync.
 struct Pair {
     leader: Node,
     follower: Node,
@@ -30,6 +29,9 @@ impl LogLayer for HangingLog {
 
 impl LogStore for HangingLog {
     fn write(&self, ops: &[LogOp]) -> Result<(), StorageError> {
+        if ops.iter().any(|op| matches!(op, LogOp::Put { mark: Mark::Discarded, .. })) {
+            *self.hangs.lock() = true;
+        }
         self.inner.write(ops)
     }
 
@@ -44,6 +46,7 @@ impl LogStore for HangingLog {
 }
 
 impl Pair {
+    /// Two nodes that know each other, before the second is a member.
     async fn start() -> Self {
         let disk = Disk::default();
         let log =
@@ -54,14 +57,21 @@ impl Pair {
             Node::start_through(Arc::<HangingLog>::clone(&log), disk, 2, "127.0.0.1:0").await;
         leader.meet(&follower);
         follower.meet(&leader);
-        leader.group.add_learner(2, 2).await.unwrap();
-        until("caught up", || leader.group.is_caught_up(2)).await;
-        leader.group.set_voters(BTreeSet::from([1, 2]), false).await.unwrap();
-        let last = leader.group.status().last_index;
-        *log.hangs.lock() = true;
-        leader.group.propose(Bytes::from_static(b"a")).await.unwrap();
-        until("the entry has arrived", || follower.group.status().last_index > last).await;
         Self { leader, follower, log }
+    }
+
+    /// Two voters. The follower has received an entry that it cannot sync.
+    async fn with_unsynced_entry() -> Self {
+        let pair = Self::start().await;
+        let leader = &pair.leader.group;
+        leader.add_learner(2, 2).await.unwrap();
+        until("caught up", || leader.is_caught_up(2)).await;
+        leader.set_voters(BTreeSet::from([1, 2]), false).await.unwrap();
+        let last = leader.status().last_index;
+        *pair.log.hangs.lock() = true;
+        leader.propose(Bytes::from_static(b"a")).await.unwrap();
+        until("the entry has arrived", || pair.follower.group.status().last_index > last).await;
+        pair
     }
 
     async fn stop(self) {
@@ -74,7 +84,7 @@ impl Pair {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_follower_still_answers_heartbeats() {
-    let pair = Pair::start().await;
+    let pair = Pair::with_unsynced_entry().await;
     pair.leader.group.ensure_linearizable().await.unwrap();
     assert_eq!(pair.leader.commands(), "", "the entry is not committed");
     pair.stop().await;
@@ -82,8 +92,26 @@ async fn the_follower_still_answers_heartbeats() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_releases_its_storage_when_it_stops() {
-    let pair = Pair::start().await;
+    let pair = Pair::with_unsynced_entry().await;
     pair.leader.group.stop().await;
     assert!(pair.leader.group.storage_use().has_changed().is_err());
+    pair.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_follower_answers_heartbeats_while_it_installs_a_snapshot() {
+    let pair = Pair::start().await;
+    let leader = &pair.leader.group;
+    leader.execute(Bytes::from_static(b"a")).await.unwrap();
+    leader.checkpoint().await.unwrap();
+    leader.add_learner(2, 2).await.unwrap();
+    until("it installs the snapshot", || *pair.log.hangs.lock()).await;
+    let vote = Vote { term: leader.status().vote.term, leader: 1, committed: true };
+    let heartbeat = AppendRequest { vote: Some(vote), ..AppendRequest::default() };
+    let way = Way { cluster: CLUSTER.to_vec().into(), partition: 0, from: 1, to: 2 };
+    let call = Call { way: Some(way), number: 1, question: Some(Question::Heartbeat(heartbeat)) };
+    let answer = pair.follower.raft.replicas.answer(call).await.answer;
+    assert_eq!(answer, Some(Answer::Heartbeat(message::put_appended(&Ok(None)))));
+    assert_eq!(pair.follower.commands(), "", "the installation has not ended");
     pair.stop().await;
 }

@@ -26,8 +26,8 @@ async fn a_checkpoint_does_not_wait_for_who_only_listens() {
     listener.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_takes_a_write_that_comes_before_the_others_have_heard_it() {
+/// A group whose replica 2 has just taken over.
+async fn with_new_leader() -> Trio {
     let mut nodes = Vec::new();
     for node in 1..=3 {
         let disk = Disk::default();
@@ -38,9 +38,21 @@ async fn a_new_leader_takes_a_write_that_comes_before_the_others_have_heard_it()
     }
     let trio = Trio::of(nodes).await;
     assert!(trio.nodes[0].group.transfer_leadership_to(2).await);
-    let next = &trio.nodes[1].group;
-    until("it leads", || next.leads()).await;
-    next.execute(Bytes::from_static(b"b")).await.unwrap();
+    until("it leads", || trio.nodes[1].group.leads()).await;
+    trio
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_takes_a_write_that_comes_before_the_others_have_heard_it() {
+    let trio = with_new_leader().await;
+    trio.nodes[1].group.execute(Bytes::from_static(b"b")).await.unwrap();
     trio.all_have("ab").await;
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_takes_a_change_of_members_before_it_has_committed_anything() {
+    let trio = with_new_leader().await;
+    trio.nodes[1].group.add_learner(4, 4).await.unwrap();
     trio.stop().await;
 }
