@@ -16,7 +16,10 @@ use object_store::{
 
 use super::error::has_code;
 
-/// A bucket that looks for the object when it cannot find the upload to complete.
+/// The errors of a repeated completion. Azure no longer finds the blocks among the uncommitted ones.
+const UNKNOWN_UPLOAD_CODES: &[&str] = &["NoSuchUpload", "InvalidBlockList"];
+
+/// A bucket that looks for the object when it cannot find the upload or its parts.
 #[derive(Debug)]
 pub(super) struct ConfirmingStore {
     pub(super) objects: Arc<dyn ObjectStore>,
@@ -39,7 +42,7 @@ impl MultipartUpload for ConfirmingUpload {
 
     async fn complete(&mut self) -> Result<PutResult> {
         let error = match self.upload.complete().await {
-            Err(error) if has_code(&error, &["NoSuchUpload"]) => error,
+            Err(error) if has_code(&error, UNKNOWN_UPLOAD_CODES) => error,
             completed => return completed,
         };
         // The size suffices: names are random, except those of copies, which are read back.

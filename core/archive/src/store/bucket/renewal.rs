@@ -20,8 +20,9 @@ use crate::store::credentials::Provider;
 /// The shortest time between two attempts to renew a valid token.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
 
-/// `object_store` hides when its tokens expire, but reuses one only if it is valid for this long.
-const REUSED_LIFETIME: Duration = Duration::from_secs(300);
+/// `object_store` hides when its tokens expire, but reuses one only if it is valid for this long. That is
+/// Google's margin; Azure's is a minute longer.
+const REUSED_LIFETIME: Duration = Duration::from_secs(240);
 /// Before this age, it may reuse a token regardless.
 const REUSED_AGE_MIN: Duration = Duration::from_secs(1);
 
@@ -168,6 +169,19 @@ mod tests {
 
     fn fail() -> TokenRequest<u8> {
         Box::pin(ready(Err(object_store::Error::Generic { store: "test", source: "down".into() })))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reused_token_is_not_kept_beyond_the_four_minutes_that_google_has_left() {
+        let provider: Provider<u8> = Arc::new(object_store::StaticCredentialProvider::new(1));
+        let tokens = LibraryTokens { provider, token: RenewedToken::new() };
+        tokens.get_credential().await.unwrap();
+        sleep(2 * REUSED_AGE_MIN).await;
+        tokens.get_credential().await.unwrap();
+        sleep(Duration::from_secs(200)).await;
+        assert!(tokens.token.valid().is_some());
+        sleep(Duration::from_secs(40)).await;
+        assert!(tokens.token.valid().is_none());
     }
 
     #[tokio::test(start_paused = true)]

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 
-use object_store::ClientOptions;
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential};
 use object_store::client::{HttpConnector, HttpRequest, HttpRequestBody};
+use object_store::path::Path as ObjectPath;
+use object_store::{ClientOptions, ObjectStoreExt as _};
 use testkit::installed::InstalledServer;
 use uuid::Uuid;
 
@@ -119,5 +120,22 @@ async fn a_refusal_says_what_to_do_and_shows_no_key() {
             format!("the archive az://{container}/pre responded with {expected} (store response: ");
         assert!(said.starts_with(&expected), "{said}");
         assert!(!format!("{store:?}").contains(key), "{store:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs azurite"]
+async fn an_upload_is_complete_although_the_response_to_its_commit_is_lost() {
+    make("lossy").await;
+    let proxy = Proxy::start(AZURITE.address, None, None);
+    let store = open("lossy", proxy.address);
+    for (name, fault) in [("lost", Fault::Lost), ("unsure", Fault::Unsure)] {
+        let path = ObjectPath::from(name);
+        let mut upload = store.objects().put_multipart(&path).await.unwrap();
+        upload.put_part("part".into()).await.unwrap();
+        proxy.next(&[fault]);
+        upload.complete().await.unwrap();
+        assert!(proxy.is_spent(), "{fault:?}");
+        assert_eq!(store.get(&path).await.unwrap(), "part");
     }
 }
