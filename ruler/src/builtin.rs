@@ -10,6 +10,7 @@
 //! owner. The owner records alerts and their ends; other rulers record those that they have sent without a lease.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +35,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long an alert keeps firing after its problem has gone. Memory goes above and below its limit.
 const KEEP_FIRING: Duration = Duration::from_secs(10);
+
+/// How long a removed node may run without an alert. Every removal leaves it running until somebody stops it.
+const FORGOTTEN_DELAY: Duration = Duration::from_secs(5 * 60);
 
 /// How long after its start a process resolves only its own alerts: roles take a while to notice their problems again.
 const SETTLE_TIME: Duration = Duration::from_secs(60);
@@ -185,6 +189,8 @@ pub(crate) struct BuiltinAlerts {
     alertmanagers: Arc<AlertmanagerQueues>,
     tenant: TenantId,
     firing: BTreeMap<Fingerprint, FiringAlert>,
+    /// When a removed node was first and last seen running.
+    forgotten: Option<Range<Instant>>,
     /// The alerts that have ended in this process since it last updated the records.
     ended: BTreeSet<Fingerprint>,
     /// Those of them that it has sent without a lease. The owner may have to send their ends.
@@ -223,6 +229,7 @@ impl BuiltinAlerts {
             dispatcher: Arc::clone(dispatcher),
             alertmanagers: Arc::clone(alertmanagers),
             firing: BTreeMap::new(),
+            forgotten: None,
             ended: BTreeSet::new(),
             ended_in_isolation: BTreeMap::new(),
             recorded: None,
@@ -244,13 +251,19 @@ impl BuiltinAlerts {
             }
             self.resolve_ended();
             self.send_to_alertmanagers();
-            self.record(started.elapsed() >= SETTLE_TIME).await;
+            // After a restart, a recorded alert must not be resolved while its delay runs again.
+            self.record(started.elapsed() >= SETTLE_TIME && !self.is_delaying()).await;
         }
     }
 
     /// An alert for each kind of problem that there is now. It names no node, so all rulers raise the same one.
-    fn current(&self) -> Vec<Alert> {
-        let (problems, now_ms) = (self.context.problems.of_cluster(), self.dispatcher.now_ms());
+    fn current(&mut self) -> Vec<Alert> {
+        let mut problems = self.context.problems.of_cluster();
+        self.note_forgotten(problems.contains_key(&ProblemKind::NodeForgotten));
+        if self.is_delaying() {
+            problems.remove(&ProblemKind::NodeForgotten);
+        }
+        let now_ms = self.dispatcher.now_ms();
         let settings = Arc::clone(&self.settings.borrow());
         // Logins that are restricted to this tenant see its alerts.
         let scope = Scope::Listed(vec![self.tenant.clone()]);
@@ -259,6 +272,19 @@ impl BuiltinAlerts {
             Some(it.alert(&description, &settings.external_url, now_ms))
         });
         alerts.collect()
+    }
+
+    fn note_forgotten(&mut self, is_running: bool) {
+        let now = Instant::now();
+        self.forgotten.take_if(|seen| now - seen.end >= KEEP_FIRING);
+        if is_running {
+            self.forgotten.get_or_insert(now..now).end = now;
+        }
+    }
+
+    /// Whether a removed node has been running for less than [`FORGOTTEN_DELAY`].
+    fn is_delaying(&self) -> bool {
+        self.forgotten.as_ref().is_some_and(|seen| seen.end - seen.start < FORGOTTEN_DELAY)
     }
 
     fn raise(&mut self, alert: Alert, is_isolated: bool) {

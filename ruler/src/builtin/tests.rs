@@ -168,3 +168,34 @@ async fn an_alert_of_an_unconfigured_tenant_writes_no_records() {
     assert_eq!(site.keys("unit/").await, [""; 0]);
     assert_eq!(site.keys("builtin/").await, [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_node_may_run_for_five_minutes_without_an_alert() {
+    let site = RulerSite::start("groups: []");
+    site.set_problem(ProblemKind::NodeForgotten, true);
+    site.at(200).await;
+    site.set_problem(ProblemKind::NodeForgotten, false);
+    site.at(250).await;
+    site.set_problem(ProblemKind::NodeForgotten, true);
+    site.at(540).await;
+    assert_eq!(firing(&site).await, [""; 0], "the delay begins again for the next node");
+    site.set_problem(ProblemKind::NodeForgotten, false);
+    site.at(543).await;
+    site.set_problem(ProblemKind::NodeForgotten, true);
+    site.at(560).await;
+    assert_eq!(firing(&site).await, ["VarveNodeForgotten"], "a short gap does not count");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_alert_for_a_removed_node_keeps_firing_when_its_ruler_restarts() {
+    let site = RulerSite::start("groups: []");
+    assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", CONFIG).await.0, 201);
+    site.set_problem(ProblemKind::NodeForgotten, true);
+    site.at(310).await;
+    let next = site.restart("groups: []");
+    next.set_problem(ProblemKind::NodeForgotten, true);
+    for seconds in [400, 600, 700] {
+        next.at(seconds).await;
+        assert_eq!(firing(&next).await, ["VarveNodeForgotten"], "at {seconds} s");
+    }
+}

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::config::AlertmanagerConfig;
+use alerting::outage::is_watchdog;
 use chassis::problems::{ProblemKind, with_tenants};
 use model::TenantId;
 use parking_lot::Mutex;
@@ -137,7 +138,11 @@ impl Dispatcher {
                  the section alerting"
             }
         };
-        let is_any_firing = alerts.alerts().any(|held| !held.alert.is_resolved_at(now_ms));
+        // The bundled watchdog always fires, also for users who want no notifications.
+        let is_any_firing = alerts.alerts().any(|held| {
+            !held.alert.is_resolved_at(now_ms)
+                && (settings.has_alertmanagers || !is_watchdog(&held.alert.labels))
+        });
         is_any_firing.then(|| message.to_owned())
     }
 }

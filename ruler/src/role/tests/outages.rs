@@ -267,3 +267,12 @@ async fn firing_alerts_without_any_receiver_are_a_problem() {
     site.at(120).await;
     assert_eq!(problems().len(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_watchdog_without_any_receiver_is_no_problem() {
+    let site = RulerSite::start("groups: [{name: g, rules: [{alert: Watchdog, expr: sent}]}]");
+    site.samples.add("sent", 0, 1000, 1.0);
+    site.at(130).await;
+    assert_eq!(active(&site).await, ["Watchdog"]);
+    assert_eq!(site.parts.context.problems.current().len(), 0);
+}
