@@ -1,9 +1,11 @@
 //! What a node says of an archive that it cannot use. `hand_over.rs` and `pages/storage.rs` have those that it can.
 
 use std::fs;
+use std::process::Command;
 
 use loadtest::shim;
 use serde_json::Value;
+use testkit::command::{outcome, program};
 use testkit::varve::Varve;
 
 /// Waits until what the node says of its archive is as `wanted`.
@@ -32,6 +34,25 @@ fn a_full_folder_is_told_and_used_once_there_is_room() {
     assert!(said.contains("No space left on device"), "{said}");
     fs::remove_file(&fault).expect("it is there");
     await_status(&node, |status| status["state"] == "used");
+}
+
+#[test]
+fn commands_that_only_read_find_the_archive_by_the_storage_path() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let node = Varve::new(folder.path()).started();
+    await_status(&node, |status| status["state"] == "used");
+    let run = |command: &str, storage_path: &std::path::Path| {
+        let mut varve = Command::new(program());
+        outcome(varve.args(["archive", command]).env("VARVE_STORAGE_PATH", storage_path))
+    };
+    let (code, text) = run("ls", &node.data);
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains(&node.data.join("archive").display().to_string()), "{text}");
+    assert_eq!(run("verify", &node.data).0, Some(0));
+    for (code, text) in [run("accept-loss", &node.data), run("ls", &folder.path().join("none"))] {
+        assert_eq!(code, Some(1), "{text}");
+        assert!(text.contains("set --archive.url"), "{text}");
+    }
 }
 
 #[test]

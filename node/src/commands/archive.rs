@@ -11,6 +11,8 @@ mod show;
 mod take_over;
 mod verify;
 
+use std::path::PathBuf;
+
 use ::archive::backup::Backup;
 use ::archive::restore::RestoreLosses;
 use ::archive::store::{Activity, ArchiveStore, Config, open_for_reading, open_store};
@@ -27,6 +29,9 @@ use crate::commands::cluster::command::{CommandArgs, WaitArgs};
 use crate::commands::cluster::{overview, progress};
 use crate::commands::output::{Output, print, report};
 use crate::commands::server::Server;
+
+/// Where a single node has its archive, in its data directory.
+const OWN_ARCHIVE: &str = "archive";
 
 /// What to look at.
 #[derive(Debug, Subcommand)]
@@ -141,6 +146,7 @@ impl Archive {
             Self::Move(order) => order.run(),
             Self::Release(args) => args.release_archive(),
             Self::Ls(args) => {
+                let args = args.or_own_archive();
                 let overview = args.open().await?.overview().await?;
                 print(&match args.output {
                     Output::Text => show::overview(&overview),
@@ -152,6 +158,7 @@ impl Archive {
             Self::Refill { from, args } => Box::pin(emptied::refill(&from, &args)).await,
             Self::TakeOver(args) => take_over::run(&args).await,
             Self::Show { day, args } => {
+                let args = args.or_own_archive();
                 let files = args.open().await?.files(&[day]).await?;
                 if files.is_empty() {
                     bail!("the archive has no data for {day}; varve archive ls lists its days");
@@ -162,6 +169,7 @@ impl Archive {
                 })
             }
             Self::Verify { days, args } => {
+                let args = args.or_own_archive();
                 let (contents, backup) = args.open_with_backup().await?;
                 verify::verify(&contents, backup.as_ref(), &days, args.output).await
             }
@@ -226,6 +234,15 @@ impl MoveArgs {
 }
 
 impl ArchiveArgs {
+    /// Without --archive.url, selects the archive in `VARVE_STORAGE_PATH` if there is one. Only for commands that read:
+    /// the node may have moved its archive, and left that directory behind.
+    fn or_own_archive(mut self) -> Self {
+        let storage_path = std::env::var_os("VARVE_STORAGE_PATH").map(PathBuf::from);
+        let own = storage_path.map(|path| path.join(OWN_ARCHIVE)).filter(|path| path.is_dir());
+        self.config.url = self.config.url.or(own.map(|path| path.display().to_string()));
+        self
+    }
+
     /// The archive, if there is one at the URL.
     async fn open(&self) -> anyhow::Result<Contents> {
         Ok(self.open_with_backup().await?.0)

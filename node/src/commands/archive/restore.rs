@@ -26,11 +26,8 @@ use model::deletes::{DeleteList, DeleteState};
 use self::report::RestoreReport;
 use super::contents::Contents;
 use super::verify::damaged_files;
-use super::{ArchiveArgs, absolute_url, nothing_there};
+use super::{ArchiveArgs, OWN_ARCHIVE, absolute_url, nothing_there};
 use crate::config::Storage;
-
-/// Where a single node has its archive, in its data directory.
-const OWN_ARCHIVE: &str = "archive";
 
 /// What to restore, and where.
 #[derive(Debug, Args)]
