@@ -10,6 +10,8 @@ mod compose;
 mod control_plane;
 #[path = "deploy/debian.rs"]
 mod debian;
+#[path = "deploy/isolation.rs"]
+mod isolation;
 #[path = "deploy/kubelet.rs"]
 mod kubelet;
 #[path = "deploy/kubernetes.rs"]

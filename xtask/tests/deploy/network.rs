@@ -2,44 +2,36 @@
 //!
 //! It needs no privileges: the test is root in a user namespace. Its PID namespace ends all processes with the test.
 
-use std::fs;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use testkit::command::succeed;
 
+use crate::isolation;
+
 /// The address of the test, the API server and all Kubernetes nodes.
 pub(crate) const HOST: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 1);
 
-/// Set only for the isolated process.
-const DIRECTORY: &str = "ISOLATED_TEST_DIRECTORY";
-
 /// Starts the calling test again in new namespaces, where it runs `test` with an empty directory.
 pub(crate) fn isolated(test: impl FnOnce(&Path)) {
-    if let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) {
+    if let Some(directory) = isolation::directory() {
         shell(&format!(
             "mount -t tmpfs run /run; ip link set lo up; ip link add name pods type bridge
              ip link set pods address 02:00:00:00:00:01 up; ip address add {HOST}/16 dev pods"
         ));
         test(&directory);
-        return fs::write(directory.join("passed"), "").unwrap();
+        return isolation::pass(&directory);
     }
-    let directory = tempfile::tempdir().unwrap();
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig=KILL", "unshare", "--map-root-user", "--net", "--pid"]);
-    command.args(["--mount-proc", "--kill-child"]).arg(std::env::current_exe().unwrap());
-    command.args(["--exact", "--include-ignored", "--nocapture"]);
-    command.arg(std::thread::current().name().unwrap());
+    command.args(["--mount-proc", "--kill-child"]);
     // A proxy of the user is not reachable from there.
     let is_proxy = |name: &str| name.to_lowercase().ends_with("_proxy");
     for (name, _) in std::env::vars_os().filter(|(name, _)| is_proxy(&name.to_string_lossy())) {
         command.env_remove(name);
     }
-    let status = command.env(DIRECTORY, directory.path()).status().unwrap();
-    if !(status.success() && directory.path().join("passed").exists()) {
-        panic!("the isolated test failed; its logs are in {}", directory.keep().display());
-    }
+    isolation::run_again(&mut command, tempfile::tempdir().unwrap());
 }
 
 /// The network namespace of a pod, connected to all others.
