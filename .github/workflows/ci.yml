@@ -27,7 +27,7 @@ jobs:
           sparse-checkout: promql/promqltest/testdata
           path: prometheus
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: rustup component add clippy rustfmt

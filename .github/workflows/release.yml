@@ -27,7 +27,7 @@ jobs:
             echo "The tag $GITHUB_REF_NAME does not match $package" >&2
             exit 1
           fi
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: cargo xtask deny --advisories
@@ -47,7 +47,7 @@ jobs:
         with:
           persist-credentials: false
       # `cargo xtask dist` installs the sysroot and Helm with it.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Build the artifacts
@@ -55,7 +55,7 @@ jobs:
         run: |
           apt-get update
           cargo xtask dist --image-repository "ghcr.io/${GITHUB_REPOSITORY,,}"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.arch }}
           path: target/dist
@@ -72,7 +72,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 10
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           name: ${{ matrix.arch }}
       - name: Store and query a sample with glibc 2.28
@@ -95,7 +95,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
       # Both builds have the same chart.
       - name: Collect the artifacts
         run: |
