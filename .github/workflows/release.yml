@@ -1,9 +1,11 @@
 # Tests a version tag, builds its artifacts for x86-64 and arm64, and publishes them as a GitHub release and one image.
+# A manual run does the same for any branch or tag, but publishes nothing.
 name: Release
 
 on:
   push:
     tags: ["v[0-9]*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -21,6 +23,7 @@ jobs:
         with:
           persist-credentials: false
       - name: Check that the tag matches the version
+        if: github.ref_type == 'tag'
         run: |
           package=$(cargo pkgid --locked varve)
           if [ "v${package##*[#@]}" != "$GITHUB_REF_NAME" ]; then
@@ -34,6 +37,8 @@ jobs:
 
   build:
     strategy:
+      # A failure on one architecture must not hide the result of the other, which takes hours.
+      fail-fast: false
       matrix:
         include:
           - {arch: x86_64, runner: ubuntu-24.04}
@@ -86,6 +91,7 @@ jobs:
 
   # A separate job, so that the build scripts of dependencies never see a token with write access.
   publish:
+    if: github.event_name == 'push'
     needs: [test, check, smoke]
     runs-on: ubuntu-24.04
     permissions:
@@ -115,6 +121,15 @@ jobs:
             skopeo copy "oci-archive:release/varve-$version-linux-$arch.oci.tar" "docker://$image-$arch"
           done
           docker buildx imagetools create --tag "$image" "$image-aarch64" "$image-x86_64"
+      # GitHub creates a package as private, and the released chart could not pull from it.
+      - name: Check that everybody can pull the image
+        run: |
+          image=ghcr.io/${GH_REPO,,}:${GITHUB_REF_NAME#v}
+          docker logout ghcr.io
+          if ! skopeo inspect --no-creds --raw "docker://$image"; then
+            echo "Cannot pull $image without a login. Make the package public in its settings, and run this job again." >&2
+            exit 1
+          fi
       - name: Publish the release
         run: |
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "Varve ${GITHUB_REF_NAME#v}" \
