@@ -1,8 +1,8 @@
-# syntax=docker/dockerfile:1
 # An image with nothing but Varve in it: no shell, and no user but its own. To build it, at the root of the checkout:
 #
 #   docker build --file deploy/docker/Dockerfile --tag varve .
 #
+# The build needs BuildKit, which is the default since Docker 23. With Docker 20.10, set DOCKER_BUILDKIT=1.
 # The first build takes as long as one without Docker, because it compiles RocksDB and DataFusion. Later ones find these in
 # BuildKit's cache. `cargo xtask dist` builds an equivalent image without Docker; keep deploy/docker/archive in sync.
 
@@ -40,6 +40,6 @@ USER 65532:65532
 VOLUME /data
 # 9009 is the API, 9095 is for other nodes: docs/reference/ports.md.
 EXPOSE 9009 9095
-HEALTHCHECK --interval=10s --timeout=6s --start-period=10m --start-interval=1s CMD ["/usr/bin/varve", "check", "ready"]
+HEALTHCHECK --interval=10s --timeout=6s --start-period=10m CMD ["/usr/bin/varve", "check", "ready"]
 ENTRYPOINT ["/usr/bin/varve"]
 CMD ["run"]
