@@ -34,7 +34,7 @@ pub(crate) struct Dist {
     /// Package this shipped program instead of building one.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Repository to which the image will be pushed. The packaged chart uses it by default.
+    /// Repository to which the image will be pushed. The image has this name, and the packaged chart uses it by default.
     #[arg(long, default_value = "varve", value_name = "NAME")]
     image_repository: String,
 }
@@ -86,7 +86,8 @@ impl Dist {
         succeed(Command::new(root.join("deploy/debian/build")).args([&stripped, &folder]))?;
 
         let image = folder.join(format!("{name}.oci.tar"));
-        succeed(Command::new(root.join("deploy/docker/archive")).args([&stripped, &image]))?;
+        let mut archive = Command::new(root.join("deploy/docker/archive"));
+        succeed(archive.args([&stripped, &image]).arg(&self.image_repository))?;
 
         // Helm warns about each symbolic link in a chart.
         let chart = staging.join("chart");

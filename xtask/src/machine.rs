@@ -107,6 +107,7 @@ pub(crate) const DIST: &[Need] = &[
     need("binutils", "strips the program", Sign::Program("strip")),
     need("dpkg", "builds the Debian package", Sign::Program("dpkg-deb")),
     need("umoci", "builds the OCI image", Sign::Program("umoci")),
+    need("jq", "names the OCI image", Sign::Program("jq")),
 ];
 
 pub(crate) const CHROMIUM: &[&str] = &["chromium", "chromium-browser", "google-chrome"];
