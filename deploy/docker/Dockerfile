@@ -32,6 +32,8 @@ LABEL org.opencontainers.image.title="Varve" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /varve /usr/bin/varve
 COPY --from=build --chown=65532:65532 /data /data
+COPY LICENSE /usr/share/doc/varve/copyright
+COPY deploy/NOTICES.txt /usr/share/doc/varve/NOTICES.txt
 # An image whose program lacks a library is not built.
 RUN ["/usr/bin/varve", "version"]
 ENV VARVE_STORAGE_PATH=/data \
