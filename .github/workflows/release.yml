@@ -44,8 +44,8 @@ jobs:
           - {arch: x86_64, runner: ubuntu-24.04}
           - {arch: aarch64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
-    # The image is made from Debian 12's packages.
-    container: rust:1.95-bookworm
+    # The image is made from this container's Debian release. The program needs only the sysroot's glibc.
+    container: rust:1.95-trixie
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5

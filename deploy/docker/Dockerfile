@@ -6,7 +6,7 @@
 # The first build takes as long as one without Docker, because it compiles RocksDB and DataFusion. Later ones find these in
 # BuildKit's cache. `cargo xtask dist` builds an equivalent image without Docker; keep deploy/docker/archive in sync.
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.95-slim-trixie AS build
 # Debian keeps only the newest version of a package, so a pinned one would be gone after its next security update.
 # hadolint ignore=DL3008
 RUN apt-get update \
@@ -26,7 +26,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
  && mkdir /data
 
 # The same Debian as above, since the program uses its C++ library.
-FROM gcr.io/distroless/cc-debian12:nonroot
+FROM gcr.io/distroless/cc-debian13:nonroot
 LABEL org.opencontainers.image.title="Varve" \
       org.opencontainers.image.description="A Prometheus-compatible metrics cluster" \
       org.opencontainers.image.licenses="Apache-2.0"
