@@ -35,6 +35,8 @@ services:
       AWS_SECRET_ACCESS_KEY: ${S3_PASSWORD:?write S3_PASSWORD into .env}
     volumes:
       - varve:/data
+      # For `varve import`, whose temporary files can be too large for memory.
+      - tmp:/tmp
       - ./config:/etc/varve:ro
       - ../rules:/usr/share/varve/rules:ro
     # Allows time for the final checkpoint. Without it, the next start takes longer.
@@ -116,6 +118,7 @@ services:
 
 volumes:
   varve:
+  tmp:
   s3:
   backups:
   grafana:

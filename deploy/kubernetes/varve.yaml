@@ -1163,6 +1163,7 @@ spec:
             - {name: config, mountPath: /etc/varve/config, readOnly: true}
             - {name: rules, mountPath: /usr/share/varve/rules, readOnly: true}
             - {name: certificates, mountPath: /etc/varve/certificates, readOnly: true}
+            - {name: varve-tmp, mountPath: /tmp}
       volumes:
         - name: config
           configMap: {name: varve}
@@ -1172,6 +1173,8 @@ spec:
           secret:
             secretName: varve-gateway
             defaultMode: 0440
+        - name: varve-tmp
+          emptyDir: {}
         # The cache of archive reads.
         - name: data
           emptyDir: {sizeLimit: 12Gi}
@@ -1280,6 +1283,7 @@ spec:
             - {name: config, mountPath: /etc/varve/config, readOnly: true}
             - {name: rules, mountPath: /usr/share/varve/rules, readOnly: true}
             - {name: certificates, mountPath: /etc/varve/certificates, readOnly: true}
+            - {name: varve-tmp, mountPath: /tmp}
       volumes:
         - name: config
           configMap: {name: varve}
@@ -1289,6 +1293,8 @@ spec:
           secret:
             secretName: varve-querier
             defaultMode: 0440
+        - name: varve-tmp
+          emptyDir: {}
         # The cache of archive reads.
         - name: data
           emptyDir: {sizeLimit: 12Gi}
@@ -1394,6 +1400,7 @@ spec:
             - {name: config, mountPath: /etc/varve/config, readOnly: true}
             - {name: rules, mountPath: /usr/share/varve/rules, readOnly: true}
             - {name: certificates, mountPath: /etc/varve/certificates, readOnly: true}
+            - {name: varve-tmp, mountPath: /tmp}
       volumes:
         - name: config
           configMap: {name: varve}
@@ -1403,6 +1410,8 @@ spec:
           secret:
             secretName: varve-ruler
             defaultMode: 0440
+        - name: varve-tmp
+          emptyDir: {}
         # The cache of archive reads.
         - name: data
           emptyDir: {sizeLimit: 12Gi}
@@ -1543,6 +1552,7 @@ spec:
             - {name: rules, mountPath: /usr/share/varve/rules, readOnly: true}
             - {name: certificates, mountPath: /etc/varve/certificates, readOnly: true}
             - {name: varve-zone, mountPath: /run/varve, readOnly: true}
+            - {name: varve-tmp, mountPath: /tmp}
       volumes:
         - name: config
           configMap: {name: varve}
@@ -1561,12 +1571,14 @@ spec:
               - serviceAccountToken: {path: token}
               - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
               - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+        - name: varve-tmp
+          emptyDir: {}
 ---
 # Source: varve/templates/roll.yaml
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: varve-roll-7ac4d592
+  name: varve-roll-0e121dbd
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve

@@ -127,6 +127,8 @@ spec:
           - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
           - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
     {{- end }}
+    - name: varve-tmp
+      emptyDir: {}
     {{- with $values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
     {{- if not $isIngester }}
     # The cache of archive reads.
@@ -159,6 +161,12 @@ volumeMounts:
   {{- end }}
   {{- if and $isIngester (include "varve.readsZone" .root) }}
   - {name: varve-zone, mountPath: /run/varve, readOnly: true}
+  {{- end }}
+  {{- /* For `varve import`. Kubernetes rejects two mounts at one path. */}}
+  {{- $mountsTmp := false }}
+  {{- range $values.extraVolumeMounts }}{{ $mountsTmp = or $mountsTmp (eq (clean (toString .mountPath)) "/tmp") }}{{ end }}
+  {{- if not $mountsTmp }}
+  - {name: varve-tmp, mountPath: /tmp}
   {{- end }}
   {{- with $values.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}

@@ -17,7 +17,7 @@
 {{- fail "externalUrl must start with http:// or https://" }}
 {{- end }}
 {{- range .Values.extraVolumes }}
-{{- if has .name (list "data" "config" "rules" "certificates" "web" "client" "varve-zone" "varve-token") }}
+{{- if has .name (list "data" "config" "rules" "certificates" "web" "client" "varve-zone" "varve-token" "varve-tmp") }}
 {{- fail (printf "extraVolumes: the chart uses the name %s; choose another" .name) }}
 {{- end }}
 {{- end }}

@@ -40,6 +40,22 @@ fn the_defaults_keep_the_released_workloads_volumes_secrets_and_scrape_jobs() {
 
 #[test]
 #[ignore = "needs helm"]
+fn imports_have_a_writable_tmp_unless_the_values_mount_their_own() {
+    let own = "{extraVolumes: [{name: own, emptyDir: {}}], extraVolumeMounts: [{name: own, mountPath: /tmp}]}";
+    for (values, expected) in [("", "varve-tmp"), (own, "own")] {
+        let release = Release::render(values);
+        for component in COMPONENTS {
+            let mounts = list(&release.container(component)["volumeMounts"]).iter();
+            let at_tmp = mounts.filter(|it| text(&it["mountPath"]).starts_with("/tmp"));
+            assert_eq!(at_tmp.map(|it| text(&it["name"])).collect::<Vec<_>>(), [expected]);
+            let volumes = list(&release.pod(component)["spec"]["volumes"]);
+            assert!(volumes.contains(&json!({"name": expected, "emptyDir": {}})), "{volumes:?}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs helm"]
 fn a_trial_serves_every_role_from_small_ingester_pods() {
     let release = Release::render("{trial: true, otlpGrpc: true}");
     assert_eq!(release.names("Deployment"), [""; 0]);
