@@ -281,6 +281,8 @@ data:
             - {source_labels: [__meta_kubernetes_pod_container_port_name], regex: api, action: keep}
             - {source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop}
             - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
+            # A replaced ingester has another address, but continues its series.
+            - {source_labels: [__meta_kubernetes_pod_name], target_label: instance}
         # Pods with the annotation prometheus.io/scrape: "true".
         - job_name: pods
           kubernetes_sd_configs: [{role: pod}]

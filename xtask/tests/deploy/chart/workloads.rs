@@ -119,6 +119,13 @@ fn kubelets_are_scraped_in_a_trial_or_on_request() {
 
 #[test]
 #[ignore = "needs helm"]
+fn the_instance_of_a_varve_pod_is_its_name() {
+    let rule = yaml("{source_labels: [__meta_kubernetes_pod_name], target_label: instance}");
+    assert!(list(&Release::render("").job("varve")["relabel_configs"]).contains(&rule));
+}
+
+#[test]
+#[ignore = "needs helm"]
 fn the_values_of_a_component_override_those_for_all_pods() {
     let release = Release::render(
         "{nodeSelector: {a: all, b: all}, priorityClassName: low, tolerations: [{key: a}], \

@@ -58,7 +58,7 @@ fn check_trial(cluster: &mut Cluster, pods: usize) {
     assert_eq!(cluster.api.items(&format!("{APPS}/deployments")).len(), 0);
     cluster.write_samples();
     cluster.await_samples();
-    cluster.await_value("count(up{job='varve'} == 1)", pods);
+    cluster.await_value("count(up{job='varve', instance=~'varve-ingester-.'} == 1)", pods);
 
     let kubelet = format!("job='kubelet', instance='{HOST}:10250'");
     cluster.await_value(
