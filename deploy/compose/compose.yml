@@ -39,6 +39,12 @@ services:
       - tmp:/tmp
       - ./config:/etc/varve:ro
       - ../rules:/usr/share/varve/rules:ro
+    # The image of `cargo xtask dist` has none. Without CMD, Docker would look for a shell.
+    healthcheck:
+      test: [CMD, /usr/bin/varve, check, ready]
+      interval: 10s
+      timeout: 6s
+      start_period: 10m
     # Allows time for the final checkpoint. Without it, the next start takes longer.
     stop_grace_period: 5m
     read_only: true

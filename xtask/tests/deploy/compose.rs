@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use serde_json::json;
 use testkit::command::succeed;
 use testkit::installed::installed;
 use testkit::process::Process;
@@ -44,6 +45,15 @@ fn the_bucket_is_created_while_the_server_starts_and_only_once() {
     assert!(buckets.contains("varve\tsize:"), "{buckets}");
     let repeated = shell(create);
     assert!(!repeated.contains("create"), "{repeated}");
+}
+
+/// The container test runs the one in the file.
+#[test]
+fn the_manual_shows_the_health_check_of_the_file() {
+    let file = yaml(&fs::read_to_string("../deploy/compose/compose.yml").unwrap());
+    let page = fs::read_to_string("../docs/operations/install.md").unwrap();
+    let shown = page.split("```").find_map(|block| block.strip_prefix("yaml")).unwrap();
+    assert_eq!(yaml(shown), json!({"healthcheck": file["services"]["varve"]["healthcheck"]}));
 }
 
 #[test]
