@@ -71,6 +71,10 @@ pub(crate) const KUBERNETES: &[Need] = &[
     need("procps", "stops the processes of pods", Sign::Program("kill")),
 ];
 
+/// What the test with a container engine needs besides the engine.
+pub(crate) const CONTAINERS: &[Need] =
+    &[need("iproute2", "sets up the engine's network namespace", Sign::Program("ip"))];
+
 /// The installer of JavaScript packages.
 pub(crate) const NPM: &[Need] =
     &[need("npm", "installs JavaScript packages", Sign::Program("npm"))];

@@ -1,9 +1,11 @@
-//! Programs for tests and campaigns that Debian does not have. Each is installed in the [`cache`], in a fixed version.
+//! Programs for tests and campaigns that Debian does not have, or that must not be installed on the system. Each is installed
+//! in the [`cache`], in a fixed version unless it comes from Debian.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cache;
@@ -33,6 +35,23 @@ pub(crate) const ETCD: Tool =
     Tool::program("etcd", "stores Kubernetes' objects", "etcd", "3.4.16", "--version");
 pub(crate) const API_SERVER: Tool =
     Tool::program("kube-apiserver", "is Kubernetes", "kubernetes-server", "1.34.3", "--version");
+pub(crate) const COMPOSE: Tool =
+    Tool::program("docker-compose", "runs compose.yml", "docker-compose", "5.5.1", "version");
+
+/// Installing these would start services, change the firewall, and replace an engine that the machine has.
+pub(crate) const ENGINE: Tool = Tool {
+    name: "docker",
+    purpose: "runs the image, with containerd",
+    // Only Debian 13 has a package for the client. Unlike a name, a pattern may match nothing.
+    source: Source::Debian(&[
+        "busybox-static",
+        "containerd",
+        "docker.io",
+        "?exact-name(docker-cli)",
+        "iptables",
+        "runc",
+    ]),
+};
 
 pub(crate) const MOTO: Tool =
     Tool { name: "moto", purpose: "emulates S3", source: Source::PyPi(&["moto[server]==5.2.7"]) };
@@ -86,6 +105,8 @@ enum Source {
     PyPi(&'static [&'static str]),
     /// The tool's path is that of a `node_modules` directory with this package.
     Npm(&'static str),
+    /// The tool's path is that of a directory with the files of these packages, and of the dependencies that the machine lacks.
+    Debian(&'static [&'static str]),
 }
 
 impl Tool {
@@ -127,7 +148,7 @@ impl Tool {
     /// The system packages that the installation needs.
     pub(crate) const fn installer(self) -> &'static [Need] {
         match self.source {
-            Source::CondaForge { .. } => &[],
+            Source::CondaForge { .. } | Source::Debian(_) => &[],
             Source::PyPi(_) => PYTHON,
             Source::Npm(_) => NPM,
         }
@@ -147,6 +168,7 @@ impl Tool {
             }
             Source::PyPi(_) => format!("{name} ({purpose}), from PyPI"),
             Source::Npm(_) => format!("{name} ({purpose}), from npm"),
+            Source::Debian(_) => format!("{name} ({purpose}), unpacked from Debian's packages"),
         }
     }
 
@@ -171,13 +193,14 @@ impl Tool {
                 npm.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(directory);
                 succeed(npm.arg(package))
             }
+            Source::Debian(packages) => unpack_debian(packages, directory),
         }
     }
 
     fn cache_name(self) -> String {
         let packages = match self.source {
             Source::CondaForge { package, version, .. } => return format!("{package}-{version}"),
-            Source::PyPi(packages) => packages.join(" "),
+            Source::PyPi(packages) | Source::Debian(packages) => packages.join(" "),
             Source::Npm(package) => package.to_owned(),
         };
         format!("{}-{:016x}", self.name, xxh3_64(packages.as_bytes()))
@@ -188,8 +211,28 @@ impl Tool {
             Source::CondaForge { .. } => directory.join("bin").join(self.name),
             Source::PyPi(_) => directory.join("bin/python3"),
             Source::Npm(_) => directory.join("node_modules"),
+            Source::Debian(_) => directory.to_owned(),
         }
     }
+}
+
+/// Unpacks packages into `directory`. Runs none of their scripts, and needs no root.
+fn unpack_debian(packages: &[&str], directory: &Path) -> Result<()> {
+    let downloads = directory.join("downloads");
+    fs::create_dir_all(&downloads)?;
+    let mut apt = Command::new("apt-get");
+    apt.args(["--quiet=2", "install", "--download-only", "--reinstall", "--no-install-recommends"]);
+    // apt's own user may be unable to write to the cache.
+    apt.args(["-o", "Debug::NoLocking=true", "-o", "APT::Sandbox::User=root", "-o"]);
+    succeed(apt.arg(format!("Dir::Cache::Archives={}", downloads.display())).args(packages))
+        .context("cannot download Debian's packages; run apt-get update and try again")?;
+    for entry in fs::read_dir(&downloads)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == "deb") {
+            succeed(Command::new("dpkg-deb").arg("--extract").arg(path).arg(directory))?;
+        }
+    }
+    Ok(fs::remove_dir_all(downloads)?)
 }
 
 /// Whether the first dotted number in a program's output is `minimum` or a later version.

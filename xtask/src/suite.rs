@@ -14,7 +14,7 @@ use std::process::Command;
 
 use anyhow::{Result, anyhow, bail, ensure};
 
-use self::prerequisites::{Prerequisites, server_variables};
+use self::prerequisites::{CONTAINER_VARIABLES, Prerequisites, server_variables};
 use self::report::Totals;
 use self::selection::Selection;
 use crate::build::{self, Build, Cargo};
@@ -26,6 +26,7 @@ use crate::{campaign, pages, servers};
 const CONFORMANCE: &str = "test(conformance::)";
 const UP: &str = "binary_id(xtask::up)";
 const KUBERNETES: &str = "(package(xtask) & test(/^kubernetes::/))";
+const CONTAINERS: &str = "(package(xtask) & test(/^containers::/))";
 const MEASUREMENTS: &str = "(package(xtask) & test(/^measurements::/))";
 const PROCESSES: &str = "(package(varve) & kind(test) & !binary(inside))";
 
@@ -41,7 +42,8 @@ const SCRIPTS_REMEDY: &str = "Prometheus' PromQL test scripts are not part of th
 #[derive(Debug, Default, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct Test {
-    /// Only the tests of this crate, by its name or its folder; `ui` for the web pages.
+    /// Only the tests of this crate, by its name or its folder; `ui` for the web pages, and `containers` for the image
+    /// in a container engine, which needs root.
     #[arg(value_name = "CRATE")]
     package: Option<String>,
     /// Only the tests whose name contains one of these words. A word that names a file in the crate's `tests` folder
@@ -57,7 +59,8 @@ pub(crate) struct Test {
     /// Install the missing programs, instead of listing them. Debian packages need root or sudo.
     #[arg(long)]
     install: bool,
-    /// Test the shipped build: with real processes, through `up`, in the browser, and with all k6 scenarios. Takes no crate.
+    /// Test the shipped build: with real processes, through `up`, in the browser, in Kubernetes, in a container engine, and
+    /// with all k6 scenarios. Needs root, and takes no crate.
     #[arg(long, conflicts_with = "package")]
     long: bool,
     /// Only the part of `--long` that runs the Helm chart in a Kubernetes control plane, but with the development build.
@@ -76,7 +79,7 @@ impl Test {
         match self.package.as_deref() {
             None if self.long => {
                 let all = basics.with_nextest().with_servers().with_browser().with_kubernetes();
-                all.require(self.install)?;
+                all.with_containers().require(self.install)?;
                 long(cargo)
             }
             None if self.kubernetes => {
@@ -88,6 +91,10 @@ impl Test {
             Some("ui") => {
                 basics.with_browser().require(self.install)?;
                 pages::test(&cargo.dev()?.program("varve")?, &self.filters)
+            }
+            Some("containers") => {
+                basics.with_nextest().with_containers().require(self.install)?;
+                containers(cargo, &cargo.dev()?.program("varve")?)
             }
             Some(name) => {
                 let selection = Selection::new(&cargo.workspace()?.packages, name, &self.filters)?;
@@ -152,7 +159,7 @@ impl Test {
 }
 
 fn ordinary() -> String {
-    format!("!{CONFORMANCE} & !{UP} & !{KUBERNETES} & !{MEASUREMENTS}")
+    format!("!{CONFORMANCE} & !{UP} & !{KUBERNETES} & !{CONTAINERS} & !{MEASUREMENTS}")
 }
 
 /// The test programs are those of the development build; only the program that they start is the shipped one.
@@ -164,6 +171,7 @@ fn long(cargo: &Cargo) -> Result<()> {
     let mut checks = Checks::default();
     checks.record("web pages", pages::test(&varve, &[]));
     checks.record("Kubernetes", kubernetes(cargo, &varve));
+    checks.record("containers", containers(cargo, &varve));
     checks.record("k6", campaign::k6(&varve, &[]));
     checks.record("tests", run(&mut command));
     checks.finish()
@@ -175,6 +183,16 @@ fn kubernetes(cargo: &Cargo, varve: &Path) -> Result<()> {
     let mut command = nextest(&build, KUBERNETES)?;
     command.args(build::only("xtask")).arg("--test=deploy").envs(servers::kubernetes()?);
     run(command.env("VARVE_HELM", servers::HELM.provide()?).env("VARVE_UNDER_TEST", varve))
+}
+
+/// The image has the program `varve`.
+fn containers(cargo: &Cargo, varve: &Path) -> Result<()> {
+    let mut command = nextest(&cargo.dev()?, CONTAINERS)?;
+    command.args(build::only("xtask")).arg("--test=deploy").env("VARVE_UNDER_TEST", varve);
+    for (name, tool) in CONTAINER_VARIABLES {
+        command.env(name, tool.provide()?);
+    }
+    run(&mut command)
 }
 
 /// Runs the tests that need Prometheus' scripts, which are in `folder`.

@@ -6,6 +6,8 @@
 mod chart;
 #[path = "deploy/compose.rs"]
 mod compose;
+#[path = "deploy/containers.rs"]
+mod containers;
 #[path = "deploy/control_plane.rs"]
 mod control_plane;
 #[path = "deploy/debian.rs"]

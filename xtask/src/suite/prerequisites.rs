@@ -23,6 +23,13 @@ const VARIABLES: [(&str, Tool); 10] = [
     ("VARVE_WEED", servers::WEED),
 ];
 
+/// The same for the test that runs a container engine.
+pub(super) const CONTAINER_VARIABLES: [(&str, Tool); 3] = [
+    ("VARVE_COMPOSE", servers::COMPOSE),
+    ("VARVE_ENGINE", servers::ENGINE),
+    ("VARVE_WEED", servers::WEED),
+];
+
 /// The system packages and tools of a test run.
 #[derive(Debug)]
 pub(super) struct Prerequisites {
@@ -58,6 +65,12 @@ impl Prerequisites {
     pub(super) fn with_kubernetes(mut self) -> Self {
         self.packages.push(machine::KUBERNETES);
         self.tools.extend([servers::ETCD, servers::API_SERVER, servers::HELM]);
+        self
+    }
+
+    pub(super) fn with_containers(mut self) -> Self {
+        self.packages.extend([machine::DIST, machine::CONTAINERS]);
+        self.tools.extend(CONTAINER_VARIABLES.map(|(_, tool)| tool));
         self
     }
 

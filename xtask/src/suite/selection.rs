@@ -24,7 +24,10 @@ impl Selection {
         let package = package.with_context(|| {
             let names = packages.iter().map(|package| package.name.as_str());
             let names = names.filter(|name| *name != build::FEATURES_PACKAGE).collect::<Vec<_>>();
-            format!("there is no crate {name}; give a folder, ui, or one of {}", names.join(", "))
+            format!(
+                "there is no crate {name}; give a folder, ui, containers, or one of {}",
+                names.join(", ")
+            )
         })?;
         let (mut programs, mut names) = (Vec::new(), Vec::new());
         for filter in filters {
@@ -88,6 +91,9 @@ mod tests {
     #[test]
     fn an_unknown_crate_gets_the_list_of_crates() {
         let error = select("odel").unwrap_err().to_string();
-        assert_eq!(error, "there is no crate odel; give a folder, ui, or one of model, varve");
+        assert_eq!(
+            error,
+            "there is no crate odel; give a folder, ui, containers, or one of model, varve"
+        );
     }
 }

@@ -40,6 +40,7 @@ const OTHER_SUITES: &[(&str, &str)] = &[
     ("needs the PromQL scripts", "/conformance"),
     ("needs the shipped build", "xtask/tests/up.rs"),
     ("needs Kubernetes", "xtask/tests/deploy/kubernetes"),
+    ("needs a container engine and root", "xtask/tests/deploy/containers"),
     ("needs kube-prometheus-stack", "xtask/tests/deploy/measurements/migration"),
     ("needs the Prometheus Operator", "xtask/tests/deploy/measurements"),
 ];
