@@ -38,7 +38,9 @@ fn the_image_and_the_compose_file_work_as_the_manual_says() {
         stack.up();
         stack.await_bucket();
         stack.await_good_status();
-        let write = send(ADDRESS, &request_bytes("POST /write", "", b"written value=42"));
+        // An import stops unless it continues a live series.
+        let lines = b"written value=42\nimported value=0";
+        let write = send(ADDRESS, &request_bytes("POST /write", "", lines));
         assert_eq!(write.status, 204, "{}", write.text());
         assert_eq!(query("written"), "42");
         stack.import_history();
