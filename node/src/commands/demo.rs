@@ -22,7 +22,7 @@ mod recent;
 mod series;
 mod site;
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -42,12 +42,14 @@ use self::families::DemoInstance;
 use self::live::Visitor;
 use self::recent::RECENT_MS;
 use self::site::DemoFolder;
-use crate::commands::dev::node_addresses;
+use crate::commands::dev::{free_port, node_addresses};
 use crate::commands::output::print;
 use crate::commands::run::{Stop, prepare};
 use crate::wiring::roles::{Node, TASKS_DEADLINE};
 
 const NODES: u16 = 3;
+
+const DEFAULT_ADDRESS: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 9009));
 
 /// As many as a node runs by default, for each of them.
 const QUERIES_MAX: usize = 3 * 20;
@@ -62,10 +64,10 @@ pub(crate) struct Demo {
     #[arg(long = "storage.path", value_name = "DIR")]
     storage_path: Option<PathBuf>,
 
-    /// Address of the first node; the others use the next free ports.
-    #[arg(long = "web.listen-address", default_value = "127.0.0.1:9009", value_name = "ADDRESS")]
+    /// Address of the first node; the others use the next free ports. Defaults to the first free port from 127.0.0.1:9009.
+    #[arg(long = "web.listen-address", value_name = "ADDRESS")]
     #[arg(value_parser = chassis::address::parse_listen_address)]
-    web_listen_address: SocketAddr,
+    web_listen_address: Option<SocketAddr>,
 
     /// Random seed for the generated metrics. An existing demo directory keeps its original seed.
     #[arg(long, default_value_t = 1, value_name = "NUMBER")]
@@ -133,7 +135,8 @@ impl Demo {
     /// Returns when everything is there that the greeting promises.
     async fn start(&self, stage: &Stage, is_new: bool) -> anyhow::Result<Vec<Node>> {
         let Stage { folder, instances, own, of_nodes, .. } = stage;
-        let addresses = node_addresses(self.web_listen_address, NODES)?;
+        let first = self.web_listen_address.map_or_else(|| free_port(DEFAULT_ADDRESS), Ok)?;
+        let addresses = node_addresses(first, NODES)?;
         // The newest day that had ended when the last hours began.
         let archived = Day::of(own.clock.now_ms() - RECENT_MS).previous();
         let pages = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
@@ -230,11 +233,13 @@ fn greeting(url: &str, folder: &DemoFolder) -> String {
         false => "Ctrl-C stops the nodes, and the next demo resumes from",
     };
     format!(
-        "\nThe demo simulates an AI assistant and its hosts. Its mail plugin is failing, so one alert fires.\n\n\
-         \x20 a graph   {url}/query?{query}\n\
-         \x20 alerts    {url}/alerts\n\
-         \x20 cluster   {url}/cluster\n\
-         \x20 Grafana   data source {url}, dashboards in deploy/grafana\n\n\
+        "\nThe demo simulates an AI assistant and its hosts. Two alerts fire: PluginFails, because the mail\n\
+         plugin is failing, and Watchdog, which always fires.\n\n\
+         \x20 dashboards  {url}/dashboards\n\
+         \x20 metrics     {url}/explore\n\
+         \x20 a graph     {url}/query?{query}\n\
+         \x20 alerts      {url}/alerts\n\
+         \x20 cluster     {url}/cluster\n\n\
          {end} {}",
         folder.path().display()
     )

@@ -220,8 +220,8 @@ pub(crate) fn node_addresses(
         .collect()
 }
 
-/// The first port from `address` on that nobody listens on.
-fn free_port(address: SocketAddr) -> anyhow::Result<SocketAddr> {
+/// The first free port at or above `address`.
+pub(crate) fn free_port(address: SocketAddr) -> anyhow::Result<SocketAddr> {
     let ports = (address.port()..=u16::MAX).take(TRIES);
     let mut addresses = ports.map(|port| SocketAddr::new(address.ip(), port));
     let free = addresses.find(|address| chassis::address::bind(*address).is_ok());

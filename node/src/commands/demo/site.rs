@@ -164,8 +164,10 @@ impl DemoFolder {
 /// A `prometheus.yml` that has nodes scrape each other and the assistant.
 fn configuration(nodes: &[NodeAddresses], instances: &[DemoInstance], pages: SocketAddr) -> String {
     let seconds = INTERVAL.as_secs();
-    let nodes: Vec<String> =
-        nodes.iter().map(|node| format!("\"{}\"", chassis::address::reachable(node.web))).collect();
+    let address = |node: &NodeAddresses| chassis::address::reachable(node.web).to_string();
+    let nodes: Vec<String> = nodes.iter().map(address).collect();
+    // The nodes share one process, whose memory and CPU time must count once.
+    let others: Vec<String> = nodes.iter().skip(1).map(|node| regex::escape(node)).collect();
     let mut text = format!(
         "global: {{scrape_interval: {seconds}s, evaluation_interval: 15s}}\n\
          rule_files: [rules/*.yml]\n\
@@ -173,9 +175,11 @@ fn configuration(nodes: &[NodeAddresses], instances: &[DemoInstance], pages: Soc
          scrape_configs:\n\
          - job_name: varve\n\
          \x20 static_configs:\n\
-         \x20 - targets: [{}]\n\
-         \x20   labels: {{cluster: {CLUSTER}, namespace: varve}}\n",
-        nodes.join(", ")
+         \x20 - targets: {nodes:?}\n\
+         \x20   labels: {{cluster: {CLUSTER}, namespace: varve}}\n\
+         \x20 metric_relabel_configs:\n\
+         \x20 - {{source_labels: [__name__, instance], regex: 'process_.+;({})', action: drop}}\n",
+        others.join("|")
     );
     let scraped: Vec<&DemoInstance> = instances.iter().filter(|it| it.is_scraped).collect();
     for job in scraped.chunk_by(|a, b| a.job == b.job) {
