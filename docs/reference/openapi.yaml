@@ -477,7 +477,7 @@ paths:
       - { $ref: "#/components/parameters/tenant" }
       - name: "ignore[]"
         in: query
-        description: Selectors whose recorded queries do not count.
+        description: Selectors for which recorded queries and the web UI's dashboards do not count.
         schema: { type: array, items: { type: string } }
       - name: since
         in: query
@@ -520,7 +520,7 @@ paths:
       - { $ref: "#/components/parameters/tenant" }
       - name: "ignore[]"
         in: query
-        description: Selectors whose recorded queries do not count.
+        description: Selectors for which recorded queries and the web UI's dashboards do not count.
         schema: { type: array, items: { type: string } }
       - name: since
         in: query

@@ -14,7 +14,7 @@ const FILE_BYTES_MAX: u64 = 32 << 20;
 const PROMQL_PLUGINS: [&str; 3] =
     ["prometheus", "victoriametrics-metrics", "victoriametrics-datasource"];
 
-/// A dashboard in Grafana's classic JSON model.
+/// A dashboard in Grafana's classic JSON model, or in its schema v2.
 #[derive(Debug)]
 pub(crate) struct Dashboard(pub(crate) Value);
 
@@ -41,8 +41,6 @@ pub(crate) enum ReadError {
     NotAFile,
     #[error("it is not a Grafana dashboard, because it has no list of panels")]
     NotADashboard,
-    #[error("it uses Grafana's schema v2; export it with the model \"Classic\"")]
-    SchemaV2,
 }
 
 /// The dashboards at or below `paths`, each once.

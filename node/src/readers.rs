@@ -1,5 +1,8 @@
 //! The selectors of dashboard queries and rules. What cannot be determined counts as used.
 
+pub(crate) mod dashboards;
+mod variables;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -14,7 +17,7 @@ use ruler::Ruler;
 use serde_json::{Value, json};
 
 /// Stands for any value of a dashboard variable. It is a valid name of a metric or a label.
-pub(crate) const UNKNOWN: &str = "__variable__";
+const UNKNOWN: &str = "__variable__";
 
 /// `$name`, `${name:format}`, `[[name:format]]`, or a character that affects what a variable means.
 const TOKEN: &str = r#"\$([[:word:]]+)|\$\{([[:word:]]+)[^{}]*\}|\[\[([[:word:]]+)(?::[[:word:]]+)?\]\]|\\[^$]|["'`\[\]#\n]"#;
@@ -27,16 +30,16 @@ pub(crate) struct FileReaders {
     pub(crate) selectors: Vec<(String, SelectorUse<'static>)>,
     /// What may be missing.
     pub(crate) warnings: BTreeSet<String>,
-    pub(crate) token: Regex,
+    token: Regex,
     name: Regex,
 }
 
 /// The selectors of the rules that the cluster has for `tenant`, evaluated or not.
 pub(crate) async fn loaded_rules(
-    records: RecordsClient,
-    tenant: TenantId,
+    records: &RecordsClient,
+    tenant: &TenantId,
 ) -> Result<Vec<(String, SelectorUse<'static>)>, Failure> {
-    let groups = Ruler::groups(&records, &tenant).await?;
+    let groups = Ruler::groups(records, tenant).await?;
     let mut readers = FileReaders::new();
     groups.iter().for_each(|group| readers.add_group(group));
     Ok(readers.selectors)
@@ -67,7 +70,7 @@ impl FileReaders {
     }
 
     /// `query` has [`UNKNOWN`] for variables. `label` is set if only the values of that label are listed.
-    pub(crate) fn add_query(&mut self, reader: &str, query: &str, label: Option<&str>) {
+    fn add_query(&mut self, reader: &str, query: &str, label: Option<&str>) {
         let expr = match parse(query, &ParseOptions::all()) {
             Ok(expr) => expr,
             Err(errors) => {
@@ -109,7 +112,7 @@ impl FileReaders {
         }
     }
 
-    pub(crate) fn add(&mut self, reader: &str, matchers: Vec<Matcher>, labels: LabelUse) {
+    fn add(&mut self, reader: &str, matchers: Vec<Matcher>, labels: LabelUse) {
         let selector = SelectorUse { matchers: Cow::Owned(matchers), labels, aggregation: None };
         self.selectors.push((reader.to_owned(), selector));
     }

@@ -5,6 +5,8 @@
 mod call;
 #[path = "api/series_ranges.rs"]
 mod series_ranges;
+#[path = "api/served_dashboards.rs"]
+mod served_dashboards;
 
 use std::fs;
 use std::io::{Read, Write};

@@ -96,7 +96,7 @@ pub(crate) struct QueryEngine {
     sql_admission: Option<Admission>,
     runs: Arc<SharedRuns<RangeQuery, QueryAnswer>>,
     sources: Arc<OnceLock<Sources>>,
-    loaded_rules: Arc<OnceLock<usage_report::LoadedRules>>,
+    list_readers: Arc<OnceLock<usage_report::ListReaders>>,
     merger: Merger,
     usage: Arc<UsageRecorder>,
 }
@@ -159,7 +159,7 @@ impl QueryEngine {
             sql_admission,
             runs: Arc::default(),
             sources: Arc::default(),
-            loaded_rules: Arc::default(),
+            list_readers: Arc::default(),
             merger: Merger::default(),
             usage: Arc::default(),
         })

@@ -63,5 +63,6 @@ mod testing;
 mod usage;
 
 pub use self::config::Config;
+pub use self::engine::usage_report::LoadedReaders;
 pub use self::storage::archive::{Archive, ArchiveCache};
 pub use role::{Error, Querier};

@@ -11,13 +11,12 @@ use cluster::records::Records;
 use cluster::shards::{QuerierPeers, ShardRunner};
 use config::RangeError;
 use model::{Failure, TenantId, Tier};
-use promql::usage::SelectorUse;
 use sources::Sources;
 
 use crate::activity::QueryActivity;
 use crate::config::Config;
 use crate::engine::QueryEngine;
-use crate::engine::usage_report::LoadedRules;
+use crate::engine::usage_report::{ListReaders, LoadedReaders};
 use crate::exec::node_calls::NodeFanOut;
 use crate::exec::node_fan_in::NodeFanIn;
 use crate::http::{self, QueryApi};
@@ -162,12 +161,12 @@ impl Querier {
         self.api.engine.follow_evaluation_interval(current_ms);
     }
 
-    /// Makes usage reports count loaded rules. `list` returns the selectors of a tenant's rules, each with its rule's name.
-    pub fn count_rules<F>(&self, list: impl Fn(TenantId) -> F + Send + Sync + 'static)
+    /// Makes usage reports count the rules and dashboards that `list` returns for a tenant.
+    pub fn count_readers<F>(&self, list: impl Fn(TenantId) -> F + Send + Sync + 'static)
     where
-        F: Future<Output = Result<Vec<(String, SelectorUse<'static>)>, Failure>> + Send + 'static,
+        F: Future<Output = Result<LoadedReaders, Failure>> + Send + 'static,
     {
-        self.api.engine.count_rules(LoadedRules(Box::new(move |tenant| Box::pin(list(tenant)))));
+        self.api.engine.count_readers(ListReaders(Box::new(move |tenant| Box::pin(list(tenant)))));
     }
 
     /// Computes the shards of other queriers, for as long as this querier or its routes exist.

@@ -1,10 +1,8 @@
 //! `varve usage`: which metrics and labels nothing reads, and what drop rules would break. Files are analyzed here, and only
 //! their selectors are sent to the node.
 
-mod dashboards;
 mod rule_files;
 mod show;
-mod variables;
 
 use std::fs::File;
 use std::io;
@@ -23,7 +21,7 @@ use crate::commands::check::rules::read;
 use crate::commands::output::{ExitWith, Output, print, report};
 use crate::commands::server::{Server, explain, runtime};
 use crate::dashboard::{self, elements, text};
-use crate::readers::FileReaders;
+use crate::readers::{FileReaders, dashboards};
 
 /// The exit code if a rule drops series that are in use.
 const BREAKS_EXIT_CODE: u8 = 3;
@@ -70,13 +68,15 @@ struct UsageFlags {
     /// Count the series that have a sample in this period. Defaults to 20m for a report, and to 25h for a check.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     lookback: Option<Duration>,
-    /// Also count the queries of a Grafana dashboard file, or of all `*.json` files below a directory. Can be repeated.
+    /// Also count the queries of a Grafana dashboard file, or of all `*.json` files below a directory. The
+    /// dashboards of the web UI always count. Can be repeated.
     #[arg(long, value_name = "PATH")]
     dashboards: Vec<PathBuf>,
     /// Also count a rule file, or the `*.yml`, `*.yaml` and `*.rules` files in a directory. Loaded rules always count. Can be repeated.
     #[arg(long, value_name = "PATH")]
     rules: Vec<PathBuf>,
-    /// Do not count recorded queries with exactly this selector, such as a one-time `{job="node"}`. Can be repeated.
+    /// Do not count recorded queries or the web UI's dashboards as readers of exactly this selector, such as a one-time
+    /// `{job="node"}`. Can be repeated.
     #[arg(long, value_name = "MATCHERS")]
     ignore: Vec<String>,
     /// Output format.

@@ -27,6 +27,8 @@ use flate2::write::GzEncoder;
 use gateway::influx_query;
 use xxhash_rust::xxh3::xxh3_64;
 
+pub(crate) use self::dashboards::ServedDashboards;
+
 /// The paths of the pages other than `/query`. `/graph` is where Prometheus 2 had that.
 const PAGES: &[&str] = &[
     "/graph",

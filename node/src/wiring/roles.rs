@@ -25,7 +25,7 @@ use chassis::grpc::Certificates;
 use chassis::routes::RouteAccess;
 use chassis::server::{GrpcApi, Server};
 use chassis::{Context, Readiness, Routes, process};
-use cluster::client::{HaPairsClient, Registration, ScrapersClient};
+use cluster::client::{HaPairsClient, RecordsClient, Registration, ScrapersClient};
 use cluster::deletes::DeleteRegistry;
 use cluster::{Append, IngesterClient};
 use compactor::StoredRetention;
@@ -34,7 +34,7 @@ use discovery::Discovery;
 use forward::ForwardSettings;
 use gateway::{Gateway, TargetsApi};
 use ingester::{ClusterConfig, Ingester};
-use querier::Querier;
+use querier::{LoadedReaders, Querier};
 use tokio::sync::Notify;
 
 pub use self::error::{StartError, StopError};
@@ -47,7 +47,7 @@ use self::settings::Settings;
 use crate::config::Config;
 use crate::config::target::{Role, Target};
 use crate::readers::loaded_rules;
-use crate::wiring::pages::web_ui;
+use crate::wiring::pages::{ServedDashboards, web_ui};
 use crate::wiring::reload::{LifecycleApi, LimitsSource, Reloader, log_warnings};
 use crate::wiring::status::Status;
 
@@ -180,6 +180,7 @@ impl Node {
             scraping,
             ha_pairs: ingesters.ha_pairs(),
             deletes: config.web.web_enable_admin_api.then(|| ingesters.deletes()),
+            dashboards: ServedDashboards::new(config.web_dashboards_path),
             ruler: RulerPlan {
                 config: settings.ruler,
                 ingesters: ingesters.clone(),
@@ -357,6 +358,7 @@ struct RouteParts {
     ha_pairs: HaPairsClient,
     /// `None` without the admin API.
     deletes: Option<Arc<dyn DeleteRegistry>>,
+    dashboards: ServedDashboards,
     ruler: RulerPlan,
 }
 
@@ -417,8 +419,7 @@ async fn routes_over(
             tenancy_enabled,
             context,
         ));
-        let records = ingesters.records();
-        querier.count_rules(move |tenant| loaded_rules(records.clone(), tenant));
+        count_readers(&querier, ingesters.records(), parts.dashboards);
         ingesters.share_queries(&querier, reads);
         querier.store_usage_in(Arc::new(ingesters.records()), context);
         clients.querier = Some(querier.clone());
@@ -437,4 +438,16 @@ async fn routes_over(
         }
     }
     Ok((routes.merge(Querier::with_sources(clients.querier.as_ref(), lists)), clients))
+}
+
+/// Makes usage reports count the cluster's rules and this node's dashboards.
+fn count_readers(querier: &Querier, records: RecordsClient, dashboards: ServedDashboards) {
+    querier.count_readers(move |tenant| {
+        let records = records.clone();
+        let dashboards = dashboards.clone();
+        async move {
+            let rules = loaded_rules(&records, &tenant).await?;
+            Ok(LoadedReaders { rules, ..dashboards.readers().await? })
+        }
+    });
 }

@@ -1,4 +1,5 @@
-//! Compares a tenant's series with what reads them: recorded queries, loaded rules, and selectors from the caller's files.
+//! Compares a tenant's series with what reads them: recorded queries, loaded rules and dashboards, and selectors from the
+//! caller's files.
 //!
 //! Savings are counted from the labels of the series, which are listed in batches. No samples are read, and a report is not
 //! recorded as usage.
@@ -16,7 +17,8 @@ use serde::Serialize;
 
 use self::batches::SeriesScope;
 use self::check::DropCheck;
-pub(crate) use self::readers::LoadedRules;
+pub(crate) use self::readers::ListReaders;
+pub use self::readers::LoadedReaders;
 use self::readers::{Coverage, Readers};
 use self::tally::Tallies;
 use super::QueryEngine;
@@ -35,7 +37,7 @@ pub(crate) struct UsageRequest {
     pub(crate) matchers: Vec<Matcher>,
     /// All metrics if empty.
     pub(crate) metrics: Vec<String>,
-    /// Recorded queries with one of these selectors do not count.
+    /// Recorded queries and loaded dashboards do not count as readers of these selectors.
     pub(crate) ignored: Vec<Vec<Matcher>>,
     /// A JSON object with additional `readers`, or nothing. It is parsed after admission.
     pub(crate) declared: bytes::Bytes,
@@ -87,10 +89,19 @@ impl Default for UsageRequest {
     }
 }
 
+impl UsageRequest {
+    fn ignores(&self, matchers: &[Matcher]) -> bool {
+        self.ignored.iter().any(|ignored| {
+            ignored.iter().all(|it| matchers.contains(it))
+                && matchers.iter().all(|it| ignored.contains(it))
+        })
+    }
+}
+
 impl QueryEngine {
-    /// Counts `rules` as readers from now on.
-    pub(crate) fn count_rules(&self, rules: LoadedRules) {
-        self.loaded_rules.get_or_init(|| rules);
+    /// Counts the readers that `list` returns from now on.
+    pub(crate) fn count_readers(&self, list: ListReaders) {
+        self.list_readers.get_or_init(|| list);
     }
 
     /// The used and unused labels of each metric.

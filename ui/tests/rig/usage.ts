@@ -27,10 +27,9 @@ export async function assertDashboardUsage(demo: Varve): Promise<void> {
   const query = (query: string) => demo.ask("api/v1/query", { method: "POST", body: new URLSearchParams({ query }) });
   const rows = (report: any) => report.metrics.map((it: any) => [it.metric, it.used, it.unusedLabels, it.seriesNeeded]);
 
-  const before = await usage();
-  const predicted = await usage(`--dashboards=${DASHBOARDS}`);
+  const predicted = await usage();
   assert.doesNotMatch(predicted.warnings.join(), /dashboard/);
-  assert(before.seriesNeeded < predicted.seriesNeeded);
+  assert.deepEqual(rows(await usage(`--dashboards=${DASHBOARDS}`)), rows(predicted));
   for (const text of dashboardQueries()) await query(text);
   assert.deepEqual(rows(await usage()), rows(predicted));
 

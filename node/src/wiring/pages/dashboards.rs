@@ -1,6 +1,7 @@
 //! Serves the files of the Dashboards page: the bundled ones, which `build.rs` embeds, and those in `--web.dashboards.path`.
 //!
-//! Each request lists the directory, so changes need no reload. Only summaries stay in memory.
+//! Each request lists the directory, so changes need no reload. Only summaries stay in memory. Usage reports count the
+//! same files as readers.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
@@ -16,12 +17,14 @@ use chassis::routes::RouteAccess;
 use chassis::status::Success;
 use chassis::{Routes, status};
 use model::{Failure, FailureKind};
+use querier::LoadedReaders;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::dashboard::{self, Dashboard, ReadError, elements, text};
+use crate::readers::{self, FileReaders};
 
 /// The path of each file below `deploy/grafana/dashboards`, and its contents.
 const BUNDLED_FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/dashboards.rs"));
@@ -65,7 +68,18 @@ struct Catalog {
     cache: SummaryCache,
 }
 
-type SharedCatalog = Arc<Mutex<Catalog>>;
+#[derive(Debug, Default)]
+struct Listing {
+    summaries: Vec<Summary>,
+    /// A warning for each file that cannot be used.
+    unreadable: Vec<String>,
+    /// A warning for each file with the UID of another.
+    duplicates: Vec<String>,
+}
+
+/// The dashboards that the web UI shows.
+#[derive(Debug, Clone)]
+pub(crate) struct ServedDashboards(Arc<Mutex<Catalog>>);
 
 /// The files contain queries but no samples, so every login may read them.
 pub(super) fn routes(directory: Option<PathBuf>) -> Routes {
@@ -75,34 +89,48 @@ pub(super) fn routes(directory: Option<PathBuf>) -> Routes {
     Routes::new()
         .route("/api/v1/dashboards", RouteAccess::ANY_LOGIN, get(list))
         .route("/api/v1/dashboards/{uid}", RouteAccess::ANY_LOGIN, get(show))
-        .with_state(Arc::new(Mutex::new(Catalog::new(directory))))
+        .with_state(ServedDashboards::new(directory))
 }
 
-async fn list(State(catalog): State<SharedCatalog>) -> Response {
-    let respond = |catalog: &mut Catalog| {
-        let (summaries, warnings) = catalog.list();
-        Json(Success::new(summaries, &warnings)).into_response()
-    };
-    with_catalog(catalog, respond).await
+async fn list(State(dashboards): State<ServedDashboards>) -> Response {
+    match dashboards.with_catalog(Catalog::list).await {
+        Ok(listing) => {
+            let warnings = [listing.unreadable, listing.duplicates].concat();
+            Json(Success::new(listing.summaries, &warnings)).into_response()
+        }
+        Err(failure) => status::api_error(&failure),
+    }
 }
 
 async fn show(
-    State(catalog): State<SharedCatalog>,
+    State(dashboards): State<ServedDashboards>,
     extract::Path(uid): extract::Path<String>,
 ) -> Response {
-    with_catalog(catalog, move |catalog| status::api(catalog.model(&uid))).await
+    let respond = move |catalog: &mut Catalog| status::api(catalog.model(&uid));
+    dashboards.with_catalog(respond).await.unwrap_or_else(|failure| status::api_error(&failure))
 }
 
-/// Requests take turns, so a slow file system occupies one thread, and one file is parsed at a time.
-async fn with_catalog(
-    catalog: SharedCatalog,
-    respond: impl FnOnce(&mut Catalog) -> Response + Send + 'static,
-) -> Response {
-    let mut catalog = catalog.lock_owned().await;
-    tokio::task::spawn_blocking(move || respond(&mut catalog)).await.unwrap_or_else(|error| {
-        let message = format!("cannot read the dashboards: {error}");
-        status::api_error(&Failure::new(FailureKind::Internal, "err-varve-internal", message))
-    })
+impl ServedDashboards {
+    pub(crate) fn new(directory: Option<PathBuf>) -> Self {
+        Self(Arc::new(Mutex::new(Catalog::new(directory))))
+    }
+
+    /// The selectors of all dashboards, as the files are now.
+    pub(crate) async fn readers(&self) -> Result<LoadedReaders, Failure> {
+        self.with_catalog(Catalog::readers).await
+    }
+
+    /// Requests take turns, so a slow file system occupies one thread, and one file is parsed at a time.
+    async fn with_catalog<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Catalog) -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        let mut catalog = Arc::clone(&self.0).lock_owned().await;
+        tokio::task::spawn_blocking(move || work(&mut catalog)).await.map_err(|error| {
+            let message = format!("cannot read the dashboards: {error}");
+            Failure::new(FailureKind::Internal, "err-varve-internal", message)
+        })
+    }
 }
 
 impl Catalog {
@@ -110,12 +138,14 @@ impl Catalog {
         Self { directory, cache: SummaryCache::new() }
     }
 
-    /// All dashboards, and a warning for each unusable file and repeated UID. A file replaces the bundled one with its UID.
-    fn list(&mut self) -> (Vec<Summary>, Vec<String>) {
-        let Some(directory) = self.directory.clone() else { return (BUNDLED.clone(), vec![]) };
+    /// A file replaces the bundled dashboard with its UID.
+    fn list(&mut self) -> Listing {
+        let Some(directory) = self.directory.clone() else {
+            return Listing { summaries: BUNDLED.clone(), ..Listing::default() };
+        };
         let previous = mem::take(&mut self.cache);
         let mut by_uid = BTreeMap::<String, Summary>::new();
-        let mut warnings = vec![];
+        let mut listing = Listing::default();
         for (path, found) in dashboard::find_files(slice::from_ref(&directory)) {
             let relative = path.strip_prefix(&directory).ok().filter(|_| path != directory);
             // The flag may name a single file.
@@ -125,19 +155,41 @@ impl Catalog {
             match found.and_then(|()| self.summary(&path, &file, &previous)) {
                 Ok(mut summary) => {
                     let owner = by_uid.get(&summary.uid);
-                    warnings.extend(owner.map(|owner| duplicate_warning(&file, owner)));
+                    listing.duplicates.extend(owner.map(|owner| duplicate_warning(&file, owner)));
                     if !is_valid_uid(&summary.uid) || owner.is_some() {
                         summary.uid = format!("{:016x}", xxh3_64(file.as_bytes()));
                     }
                     by_uid.insert(summary.uid.clone(), summary);
                 }
-                Err(error) => warnings.push(format!("cannot read {file}: {error}")),
+                Err(error) => listing.unreadable.push(format!("cannot read {file}: {error}")),
             }
         }
         for summary in BUNDLED.iter() {
             by_uid.entry(summary.uid.clone()).or_insert_with(|| summary.clone());
         }
-        (by_uid.into_values().collect(), warnings)
+        listing.summaries = by_uid.into_values().collect();
+        listing
+    }
+
+    fn readers(&mut self) -> LoadedReaders {
+        let Listing { summaries, mut unreadable, .. } = self.list();
+        let mut bundled = FileReaders::new();
+        let mut added = FileReaders::new();
+        for summary in summaries {
+            let found = if summary.bundled { &mut bundled } else { &mut added };
+            match summary.source.read() {
+                Ok(model) => readers::dashboards::add(found, Path::new(&summary.file), &model),
+                Err(error) => unreadable.push(format!("cannot read {}: {error}", summary.file)),
+            }
+        }
+        let unreadable =
+            unreadable.iter().map(|why| format!("{why}; its dashboard queries are not counted"));
+        LoadedReaders {
+            rules: vec![],
+            dashboards: added.selectors,
+            bundled_dashboards: bundled.selectors,
+            warnings: unreadable.chain(added.warnings).chain(bundled.warnings).collect(),
+        }
     }
 
     fn summary(
@@ -166,7 +218,7 @@ impl Catalog {
         let not_found = |message: String| {
             Failure::new(FailureKind::NotFound, "err-varve-no-such-dashboard", message)
         };
-        let (summaries, _) = self.list();
+        let summaries = self.list().summaries;
         let Some(summary) = summaries.iter().find(|summary| summary.uid == uid) else {
             return Err(not_found(format!("no dashboard has the UID \"{uid:.100}\"")));
         };
@@ -180,10 +232,8 @@ impl Catalog {
 impl Summary {
     fn read(file: &str, source: Source) -> Result<Self, ReadError> {
         let Dashboard(model) = source.read()?;
-        if model["elements"].is_object() {
-            return Err(ReadError::SchemaV2);
-        }
-        if !model["panels"].is_array() && !model["rows"].is_array() {
+        let is_v2 = model["elements"].is_object();
+        if !is_v2 && !model["panels"].is_array() && !model["rows"].is_array() {
             return Err(ReadError::NotADashboard);
         }
         let title = text(&model["title"]).trim();
@@ -247,7 +297,7 @@ mod tests {
     /// Opens each dashboard that is not bundled, and returns the sorted titles.
     fn titles(catalog: &mut Catalog) -> Vec<String> {
         let mut titles = vec![];
-        for summary in catalog.list().0.into_iter().filter(|summary| !summary.bundled) {
+        for summary in catalog.list().summaries.into_iter().filter(|summary| !summary.bundled) {
             assert_eq!(catalog.model(&summary.uid).unwrap()["title"], summary.title);
             titles.push(summary.title);
         }
@@ -259,7 +309,7 @@ mod tests {
     fn the_bundled_dashboards_are_the_files_for_grafana() {
         let files = dashboard::read_all(&["../deploy/grafana/dashboards".into()]).unwrap();
         let mut catalog = Catalog::new(None);
-        assert_eq!(catalog.list().0.len(), files.len());
+        assert_eq!(catalog.list().summaries.len(), files.len());
         for (_, Dashboard(model)) in files {
             assert_eq!(catalog.model(text(&model["uid"])).unwrap(), model);
         }
@@ -269,6 +319,7 @@ mod tests {
     #[test]
     fn every_form_of_a_file_opens_under_a_unique_uid() {
         let resource = r#"{"metadata": {"name": "r"}, "spec": {"title": "resource", "rows": []}}"#;
+        let v2 = r#"{"metadata": {"name": "v"}, "spec": {"title": "v2", "elements": {}}}"#;
         let (_directory, mut catalog) = catalog_of(&[
             ("a.json", format!("\u{feff}{}", dashboard_json("a", "marked"))),
             ("b.JSON", format!(r#"{{"dashboard": {}}}"#, dashboard_json("b", "api"))),
@@ -276,20 +327,26 @@ mod tests {
             ("team/copy.json", dashboard_json("a", "copy")),
             ("team/hosts.json", dashboard_json("sys-hosts", "hosts")),
             ("team/new.json", dashboard_json("", "new")),
+            ("v2.json", v2.to_owned()),
         ]);
-        assert_eq!(titles(&mut catalog), ["api", "copy", "hosts", "marked", "new", "resource"]);
-        for (uid, title) in [("a", "marked"), ("r", "resource"), ("sys-hosts", "hosts")] {
+        assert_eq!(
+            titles(&mut catalog),
+            ["api", "copy", "hosts", "marked", "new", "resource", "v2"]
+        );
+        for (uid, title) in
+            [("a", "marked"), ("r", "resource"), ("sys-hosts", "hosts"), ("v", "v2")]
+        {
             assert_eq!(catalog.model(uid).unwrap()["title"], title);
         }
         let warning =
             r#"team/copy.json and a.json both have the UID "a"; links with it open a.json"#;
-        assert_eq!(catalog.list().1, [warning]);
+        assert_eq!(catalog.list().duplicates, [warning]);
     }
 
     #[test]
     fn a_single_file_is_listed_under_its_name() {
         let (directory, _) = catalog_of(&[("a.json", dashboard_json("a", "alone"))]);
-        let (summaries, _) = Catalog::new(Some(directory.path().join("a.json"))).list();
+        let summaries = Catalog::new(Some(directory.path().join("a.json"))).list().summaries;
         assert_eq!(summaries.iter().find(|summary| !summary.bundled).unwrap().file, "a.json");
     }
 
@@ -300,7 +357,6 @@ mod tests {
             ("good.json", dashboard_json("good", "good")),
             ("large.json", dashboard_json("large", &"x".repeat(5 << 20))),
             ("other.json", "[]".to_owned()),
-            ("v2.json", r#"{"spec": {"elements": {}}}"#.to_owned()),
         ]);
         symlink("/dev/null", directory.path().join("device.json")).unwrap();
         assert_eq!(titles(&mut catalog), ["good"]);
@@ -308,14 +364,13 @@ mod tests {
             cannot read cut.json: invalid JSON: EOF while parsing an object at line 1 column 1
             cannot read device.json: it is not a regular file
             cannot read large.json: it is larger than 5 MB
-            cannot read other.json: it is not a Grafana dashboard, because it has no list of panels
-            cannot read v2.json: it uses Grafana's schema v2; export it with the model "Classic""#]]
-        .assert_eq(&catalog.list().1.join("\n"));
+            cannot read other.json: it is not a Grafana dashboard, because it has no list of panels"#]]
+        .assert_eq(&catalog.list().unreadable.join("\n"));
 
         drop(directory);
-        let (summaries, warnings) = catalog.list();
+        let Listing { summaries, unreadable, .. } = catalog.list();
         assert_eq!(summaries.len(), BUNDLED_FILES.len());
-        assert!(warnings[0].starts_with("cannot read --web.dashboards.path: No such file"));
+        assert!(unreadable[0].starts_with("cannot read --web.dashboards.path: No such file"));
     }
 
     #[test]

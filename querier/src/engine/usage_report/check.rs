@@ -78,7 +78,7 @@ pub(super) async fn run(
         Ok(())
     };
     scope.for_each(&names, &mut visit).await?;
-    for (at, (_, known)) in selectors.iter().enumerate() {
+    for (at, (_, known)) in selectors.iter().enumerate().filter(|(_, it)| it.1.awaits_series) {
         scope.limiter.check()?;
         let matchers = &known.selector.matchers;
         let metrics: Vec<&str> = match known.selector.metric() {

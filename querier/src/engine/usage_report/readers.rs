@@ -34,10 +34,23 @@ const REGEX_BYTES: [usize; 2] = [32 << 10, 1 << 20];
 /// Memory for each byte of declared readers, once they are parsed.
 const DECLARED_EXPANSION: usize = 12;
 
-type RuleUses = BoxFuture<'static, Result<Vec<(String, SelectorUse<'static>)>, Failure>>;
+/// The selectors in the rules and dashboards that a node has loaded, each with the name of its reader.
+#[derive(Debug, Default)]
+pub struct LoadedReaders {
+    /// The selectors of the tenant's rules.
+    pub rules: Vec<(String, SelectorUse<'static>)>,
+    /// The selectors of the dashboards that the operator has added.
+    pub dashboards: Vec<(String, SelectorUse<'static>)>,
+    /// The selectors of the bundled dashboards. Most tenants will never have all of their metrics.
+    pub bundled_dashboards: Vec<(String, SelectorUse<'static>)>,
+    /// The reasons why selectors may be missing.
+    pub warnings: Vec<String>,
+}
 
-/// Lists the selectors of a tenant's rules, each with the name of its rule.
-pub(crate) struct LoadedRules(pub(crate) Box<dyn Fn(TenantId) -> RuleUses + Send + Sync>);
+type Listing = BoxFuture<'static, Result<LoadedReaders, Failure>>;
+
+/// Lists a tenant's [`LoadedReaders`].
+pub(crate) struct ListReaders(pub(crate) Box<dyn Fn(TenantId) -> Listing + Send + Sync>);
 
 /// What a result is based on.
 #[derive(Debug, Serialize)]
@@ -69,6 +82,8 @@ pub(super) struct SelectorReaders {
     pub(super) aggregations: BTreeSet<String>,
     pub(super) reads: u64,
     pub(super) last_read_ms: Option<TimestampMs>,
+    /// Whether a reader waits for series that do not exist yet. A bundled dashboard is no evidence of that.
+    pub(super) awaits_series: bool,
 }
 
 #[derive(Deserialize)]
@@ -90,9 +105,9 @@ struct Declared {
     ignored_labels: BTreeSet<String>,
 }
 
-impl fmt::Debug for LoadedRules {
+impl fmt::Debug for ListReaders {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("LoadedRules")
+        f.write_str("ListReaders")
     }
 }
 
@@ -121,11 +136,7 @@ impl Readers {
         readers.external = view.map(|view| (view, tenants));
         for entry in recorded.entries {
             let matchers = &entry.selector.matchers[..];
-            let is_same = |other: &Vec<Matcher>| {
-                other.iter().all(|it| matchers.contains(it))
-                    && matchers.iter().all(|it| other.contains(it))
-            };
-            if request.ignored.iter().any(is_same) {
+            if request.ignores(matchers) {
                 continue;
             }
             // One such selector can make many metrics used, so users need to see it.
@@ -146,10 +157,8 @@ impl Readers {
                 known.last_read_ms = known.last_read_ms.max(Some(entry.last_read_ms));
             }
         }
-        if let Some(rules) = engine.loaded_rules.get() {
-            for (rule, selector) in (rules.0)(scope.tenant.clone()).await? {
-                readers.add(rule, selector);
-            }
+        if let Some(list) = engine.list_readers.get() {
+            readers.add_loaded((list.0)(scope.tenant.clone()).await?, request);
         }
         if !request.declared.is_empty() {
             readers.add_declared(&request.declared, &scope.limiter)?;
@@ -176,8 +185,32 @@ impl Readers {
         }
     }
 
+    fn add_loaded(&mut self, loaded: LoadedReaders, request: &UsageRequest) {
+        let counts =
+            |(_, selector): &(String, SelectorUse<'static>)| !request.ignores(&selector.matchers);
+        let dashboards = loaded.dashboards.into_iter().filter(counts);
+        for (reader, selector) in loaded.rules.into_iter().chain(dashboards) {
+            self.add(reader, selector);
+        }
+        for (reader, selector) in loaded.bundled_dashboards.into_iter().filter(counts) {
+            self.add_for_existing_series(reader, selector);
+        }
+        self.coverage.conclusive &= loaded.warnings.is_empty();
+        self.warnings.extend(loaded.warnings);
+    }
+
     /// Returns `None` for a bulk reader.
     fn add(
+        &mut self,
+        reader: String,
+        selector: SelectorUse<'static>,
+    ) -> Option<&mut SelectorReaders> {
+        let known = self.add_for_existing_series(reader, selector)?;
+        known.awaits_series = true;
+        Some(known)
+    }
+
+    fn add_for_existing_series(
         &mut self,
         reader: String,
         mut selector: SelectorUse<'static>,
@@ -195,6 +228,7 @@ impl Readers {
             aggregations: BTreeSet::new(),
             reads: 0,
             last_read_ms: None,
+            awaits_series: false,
         });
         known.selector.labels.merge(&labels);
         known.readers.insert(reader);

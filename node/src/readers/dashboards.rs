@@ -7,8 +7,8 @@ use promql::usage::LabelUse;
 use serde_json::Value;
 
 use super::variables::variants;
+use super::{FileReaders, UNKNOWN};
 use crate::dashboard::{Dashboard, elements, is_promql_plugin, text};
-use crate::readers::{FileReaders, UNKNOWN};
 
 struct Search<'a> {
     readers: &'a mut FileReaders,
@@ -18,7 +18,7 @@ struct Search<'a> {
     filters: Vec<&'a str>,
 }
 
-pub(super) fn add(readers: &mut FileReaders, path: &Path, dashboard: &Dashboard) {
+pub(crate) fn add(readers: &mut FileReaders, path: &Path, dashboard: &Dashboard) {
     let (model, first) = (&dashboard.0, readers.selectors.len());
     let title = model["title"].as_str().map_or_else(|| path.display().to_string(), str::to_owned);
     let mut search = Search { readers: &mut *readers, dashboard, title, filters: vec![] };

@@ -6,8 +6,8 @@ use model::time::parse_duration_ms;
 use regex::{Captures, Regex};
 use serde_json::Value;
 
+use super::UNKNOWN;
 use crate::dashboard::{elements, text};
-use crate::readers::UNKNOWN;
 
 /// Beyond so many combinations, further variables are unknown.
 const VARIANTS_MAX: usize = 256;
