@@ -2108,11 +2108,7 @@ paths:
         default: { $ref: "#/components/responses/Error" }
   /api/v1/dashboards/{uid}:
     parameters:
-      - name: uid
-        in: path
-        required: true
-        description: The `uid` in the list of dashboards.
-        schema: { type: string }
+      - { $ref: "#/components/parameters/dashboard_uid" }
     get:
       tags: [Web UI]
       summary: Get a dashboard in Grafana's JSON model
@@ -2134,9 +2130,31 @@ paths:
   /sources: { $ref: "#/components/pathItems/Page" }
   /archive: { $ref: "#/components/pathItems/Page" }
   /status: { $ref: "#/components/pathItems/Page" }
+  /config: { $ref: "#/components/pathItems/PrometheusPage" }
+  /flags: { $ref: "#/components/pathItems/PrometheusPage" }
+  /tsdb-status: { $ref: "#/components/pathItems/PrometheusPage" }
+  /service-discovery: { $ref: "#/components/pathItems/PrometheusPage" }
+  /d/{uid}: { $ref: "#/components/pathItems/GrafanaPage" }
+  /d/{uid}/: { $ref: "#/components/pathItems/GrafanaPage" }
+  /d/{uid}/{title}:
+    parameters:
+      - { $ref: "#/components/parameters/dashboard_uid" }
+      - name: title
+        in: path
+        required: true
+        description: Ignored.
+        schema: { type: string }
+    get:
+      tags: [Web UI]
+      summary: Redirect from a dashboard's URL in Grafana
+      x-permission: any
+      responses:
+        "307": { description: "Redirects to `/dashboards`, with the same parameters." }
+        default: { $ref: "#/components/responses/Error" }
   /assets/app.js: { $ref: "#/components/pathItems/Asset" }
   /assets/shared.js: { $ref: "#/components/pathItems/Asset" }
   /assets/dashboards.js: { $ref: "#/components/pathItems/Asset" }
+  /assets/explore.js: { $ref: "#/components/pathItems/Asset" }
   /assets/editor.js: { $ref: "#/components/pathItems/Asset" }
   /assets/plot.js: { $ref: "#/components/pathItems/Asset" }
   /assets/app.css: { $ref: "#/components/pathItems/Asset" }
@@ -2179,6 +2197,24 @@ components:
         responses:
           "200": { description: Success., content: { text/html: {} } }
           default: { $ref: "#/components/responses/Error" }
+    PrometheusPage:
+      get:
+        tags: [Web UI]
+        summary: Redirect from a page of Prometheus
+        x-permission: any
+        responses:
+          "307": { description: Redirects to the matching page of the web UI. }
+          default: { $ref: "#/components/responses/Error" }
+    GrafanaPage:
+      parameters:
+        - { $ref: "#/components/parameters/dashboard_uid" }
+      get:
+        tags: [Web UI]
+        summary: Redirect from a dashboard's URL in Grafana
+        x-permission: any
+        responses:
+          "307": { description: "Redirects to `/dashboards`, with the same parameters." }
+          default: { $ref: "#/components/responses/Error" }
     Asset:
       get:
         tags: [Web UI]
@@ -2188,6 +2224,12 @@ components:
           "200": { description: Success., content: { "*/*": {} } }
           default: { $ref: "#/components/responses/Error" }
   parameters:
+    dashboard_uid:
+      name: uid
+      in: path
+      required: true
+      description: The `uid` in the list of dashboards.
+      schema: { type: string }
     tenant:
       name: X-Scope-OrgID
       in: header

@@ -6,6 +6,7 @@
 mod dashboards;
 mod manual;
 mod markdown;
+mod redirects;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -55,10 +56,11 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// What the pages load or link to: path, media type and contents.
-const ASSETS: [(&str, &str, &[u8]); 9] = [
+const ASSETS: [(&str, &str, &[u8]); 10] = [
     ("/assets/app.js", SCRIPT, include_bytes!("../../../ui/dist/assets/app.js")),
     ("/assets/shared.js", SCRIPT, include_bytes!("../../../ui/dist/assets/shared.js")),
     ("/assets/dashboards.js", SCRIPT, include_bytes!("../../../ui/dist/assets/dashboards.js")),
+    ("/assets/explore.js", SCRIPT, include_bytes!("../../../ui/dist/assets/explore.js")),
     ("/assets/editor.js", SCRIPT, include_bytes!("../../../ui/dist/assets/editor.js")),
     ("/assets/plot.js", SCRIPT, include_bytes!("../../../ui/dist/assets/plot.js")),
     ("/assets/app.css", CSS, include_bytes!("../../../ui/dist/assets/app.css")),
@@ -87,6 +89,7 @@ pub(crate) fn web_ui(dashboards_path: Option<PathBuf>) -> WebUi {
     let pages = PAGES.iter().map(|path| (*path, Arc::clone(&page)));
     let assets = ASSETS.map(|(path, media_type, bytes)| (path, Asset::new(media_type, bytes)));
     let routes = manual::routes().merge(dashboards::routes(dashboards_path));
+    let routes = routes.merge(redirects::routes());
     let routes = pages.chain(assets).fold(routes, |routes, (path, asset)| {
         let answer = async move |headers: HeaderMap| asset.answer(&headers);
         routes.route(path, RouteAccess::ANY_LOGIN, get(answer))
