@@ -4,7 +4,7 @@
 //! checkpoint of many open chunks, a query over many series) frees hundreds of megabytes in that time, so the kept
 //! pages have a bound as well. Does nothing where another allocator is linked.
 //!
-//! Huge pages for the heap were measured: they make nothing faster, and take 20 MB more.
+//! The heap does not use huge pages, because they cost memory without making the node faster.
 
 use std::time::Duration;
 

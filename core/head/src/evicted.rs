@@ -6,9 +6,8 @@
 //!                                                            └► forgotten, with its last sample
 //! ```
 //!
-//! **What was slow.** A series stayed in memory for as long as the partition had a sample of it: days, with 300 bytes. In a
-//! fleet with churn, those that had ended were most of the memory. Of an evicted series a few bytes stay, and the texts of its
-//! labels.
+//! A partition keeps a series for days after its last sample. At 300 bytes each, ended series would take most of the memory
+//! in a fleet with churn. An evicted series keeps only a few bytes and the text of its labels in memory.
 //!
 //! **Each replica evicts for itself.** An evicted page is the two records that the checkpoint has of it anyway, so nothing on
 //! disk tells of eviction, and no command's outcome depends on it: a command first loads the pages that it changes.

@@ -1,7 +1,7 @@
 //! When a part of the cache is swept: by the clock, or sooner by the time of the samples.
 //!
-//! **What was slow.** Senders that catch up or backfill go through hours in minutes. By the clock alone, the series that ended in
-//! those hours filled the cache, and the living ones found no room.
+//! A sender that catches up or backfills sends hours of samples in minutes. If only the clock started sweeps, the series that
+//! ended in those hours would fill the cache and leave no room for active series.
 
 use std::time::Duration;
 

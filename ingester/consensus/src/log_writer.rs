@@ -13,8 +13,8 @@
 //! proposals that may come. Few syncs save CPU as well: on a virtual disk each takes some 80 µs, for the
 //! call to the hypervisor and, because the file grows, for writing its inode.
 //!
-//! One thread does both writing and syncing: a second one that wrote on during the sync was measured,
-//! and wrote twice as many batches, with a change of threads for each, to no earlier ack.
+//! One thread both writes and syncs. A second thread that wrote during the sync would produce more batches and add a
+//! thread switch to each, without acknowledging any write sooner.
 //!
 //! Invariant: a callback hears `Ok` only after a sync that began after its write had returned, and a batch is
 //! written only after the one before it was synced: a power cut tears the last one at most. After a failed write
