@@ -66,6 +66,22 @@ async fn every_link_of_the_manual_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_sidebar_and_the_search_leave_out_internals_except_for_the_archive_format() {
+    let node = PrefixedNode::start(Context::system()).await;
+    let search = format!("{}/docs/?search=checkpoint", node.url());
+    let html = node.send(Method::GET, &search).await.body;
+    let (results, sidebar) = html.split_once("<nav ").expect("the page has a sidebar");
+    for part in [results, sidebar] {
+        let links = attributes(part, "href");
+        let internals: Vec<&String> = links.iter().filter(|it| it.contains("internals")).collect();
+        assert!(!internals.is_empty(), "{part}");
+        let is_archive_format = internals.iter().all(|it| it.contains("formats/archive.md"));
+        assert!(is_archive_format, "{internals:?}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_runbook_url_opens() {
     let node = PrefixedNode::start(Context::system()).await;
     let mut urls: Vec<String> = Vec::new();

@@ -14,8 +14,9 @@ before(async () => {
 visit("the sidebar and the search lead to a section, without scripts", { javaScriptEnabled: false }, async (page) => {
   await page.goto(`${docs}/`);
   const sidebar = page.getByRole("navigation");
-  await sidebar.getByRole("link", { name: "Web UI" }).click();
-  await haveTexts(sidebar.locator("[aria-current]"), ["Web UI"]);
+  await sidebar.getByText("Use", { exact: true }).click();
+  await sidebar.getByRole("link", { name: "Web UI and dashboards" }).click();
+  await haveTexts(sidebar.locator("[aria-current]"), ["Web UI and dashboards"]);
   await sidebar.getByRole("link", { name: "Keyboard shortcuts" }).click();
   await haveTexts(page.locator(":target"), ["Keyboard shortcuts"]);
 
@@ -41,14 +42,17 @@ visit("a search stays text, and its results are accessible in both themes and on
 });
 
 visit("a search for a topic has its page among the first results", {}, async (page) => {
-  for (const [search, title] of [
-    ["s3 retention", "Long-term storage"],
-    ["high availability", "Run a cluster"],
+  for (const [search, path] of [
+    ["s3 retention", "operations/storage.md"],
+    ["high availability", "operations/cluster.md"],
+    ["single sign-on", "operations/security.md"],
+    ["delete series", "operations/reduce.md"],
   ] as const) {
     await page.goto(`${docs}/?${new URLSearchParams({ search })}`);
-    const first = (await page.locator(".results a").allTextContents()).slice(0, 5);
+    const links = (await page.locator(".results a").all()).slice(0, 5);
+    const first = await Promise.all(links.map((link) => link.getAttribute("href")));
     assert(
-      first.some((it) => it.startsWith(title)),
+      first.some((it) => it?.startsWith(path)),
       `${search}: ${first.join("; ")}`,
     );
   }

@@ -20,12 +20,19 @@ const EXCERPT_BYTES: usize = 240;
 const BYTES_BEFORE_MATCH: usize = 60;
 
 /// Common names for the subject of a page that its title lacks. They count as part of its first heading.
-const KEYWORDS: [(&str, &str); 4] = [
+const KEYWORDS: &[(&str, &str)] = &[
     ("operations/backup.md", "disaster recovery"),
     ("operations/cluster.md", "high availability, highly available, failover, redundancy"),
-    ("operations/jwt.md", "single sign-on, sso, oidc"),
-    ("operations/scaling.md", "horizontal scaling, sharding"),
+    ("operations/cluster.md", "horizontal scaling, sharding, production"),
+    ("operations/recover.md", "node failure, outage, corruption"),
+    ("operations/reduce.md", "high cardinality, unused metrics, drop rules, delete series"),
+    ("operations/security.md", "tls, authentication, single sign-on, sso, oidc, jwt"),
+    ("operations/sizing.md", "capacity planning, requirements, scalability"),
+    ("operations/storage.md", "s3, object storage, retention, downsampling"),
 ];
+
+/// The only page of `internals/` that is searched, because users read the archive's tables with other tools.
+const ARCHIVE_FORMAT: &str = "internals/formats/archive.md";
 
 /// A section that has some or all words of a query.
 #[derive(Debug)]
@@ -41,7 +48,8 @@ struct SectionMatch<'a> {
 pub(super) fn results(pages: &[Page], query: &str) -> Page {
     let query = query.to_ascii_lowercase();
     let words: Vec<&str> = query.split_whitespace().take(WORDS_MAX).collect();
-    let mut found: Vec<_> = pages.iter().flat_map(|page| page_matches(page, &words)).collect();
+    let searched = pages.iter().filter(|page| is_searched(page.path));
+    let mut found: Vec<_> = searched.flat_map(|page| page_matches(page, &words)).collect();
     found.sort_by_key(|it| Reverse(it.points));
     let summary = match found.len() {
         0 => "No section contains all of these words. Try fewer or shorter words.".to_owned(),
@@ -55,6 +63,11 @@ pub(super) fn results(pages: &[Page], query: &str) -> Page {
     writeln!(results.html, "<ol class=\"results\">\n{items}</ol>")
         .expect("writing to a string cannot fail");
     results
+}
+
+/// The pages of `internals/` are for contributors, and would bury an operator's results.
+fn is_searched(path: &str) -> bool {
+    path == ARCHIVE_FORMAT || !path.starts_with("internals/")
 }
 
 /// The sections of `page` that have all words. For a topic, its best section matches too if the page has all words.
@@ -75,10 +88,10 @@ fn score<'a>(page: &'a Page, section: &'a Section, words: &[&str]) -> SectionMat
     let [title, mut heading, text] =
         [page.title(), section.heading.as_str(), section.text.as_str()]
             .map(str::to_ascii_lowercase);
-    if heading == title
-        && let Some((_, keywords)) = KEYWORDS.iter().find(|(path, _)| page.path == *path)
-    {
-        heading.extend([", ", *keywords]);
+    if heading == title {
+        for (_, keywords) in KEYWORDS.iter().filter(|(path, _)| page.path == *path) {
+            heading.extend([", ", *keywords]);
+        }
     }
     let points_for = |term: &str| {
         10 * usize::from(heading.contains(term))
@@ -88,8 +101,8 @@ fn score<'a>(page: &'a Page, section: &'a Section, words: &[&str]) -> SectionMat
     let word_points: Vec<usize> = words.iter().map(|word| points_for(word)).collect();
     let has_word = word_points.iter().map(|points| *points > 0).collect();
     let points = word_points.iter().sum::<usize>() + 2 * points_for(&words.join(" "));
-    // Most readers operate Varve rather than develop it.
-    let points = if page.path.starts_with("internals/") { points / 3 } else { points };
+    // The format shares headings such as "Retention" with the task pages, which most readers are looking for.
+    let points = if page.path == ARCHIVE_FORMAT { points / 3 } else { points };
     SectionMatch { page, section, points, has_word }
 }
 
@@ -131,17 +144,18 @@ fn first_match(text: &str, words: &[&str]) -> Option<(usize, usize)> {
 mod tests {
     use super::*;
 
+    fn links(html: &str) -> Vec<&str> {
+        html.split("href=\"").skip(1).filter_map(|rest| rest.split('"').next()).collect()
+    }
+
     #[test]
     fn sections_with_all_words_are_found_and_headings_rank_first() {
         let pages = [
             Page::render("a.md", "# A\nA bucket has a `<b>` Cache.\n## Other\nOnly a bucket.\n"),
-            Page::render("internals/b.md", "# B\n## Bucket cache\nText.\n"),
             Page::render("c.md", "# Bucket\n## Cache\nText.\n## Bucket cache\nText.\n"),
         ];
         let html = results(&pages, "BUCKET  cache").html;
-        let links = html.split("href=\"").skip(1).filter_map(|rest| rest.split('"').next());
-        let expected = ["c.md#bucket-cache", "c.md#cache", "internals/b.md#bucket-cache", "a.md#a"];
-        assert_eq!(links.collect::<Vec<_>>(), expected);
+        assert_eq!(links(&html), ["c.md#bucket-cache", "c.md#cache", "a.md#a"]);
         assert!(
             html.contains("A <mark>bucket</mark> has a &lt;b&gt; <mark>Cache</mark>."),
             "{html}"
@@ -158,8 +172,25 @@ mod tests {
     }
 
     #[test]
+    fn internals_are_left_out_except_for_the_archive_format_which_ranks_lower() {
+        let paths = ["internals/formats/head.md", ARCHIVE_FORMAT, "a.md"];
+        let pages = paths.map(|path| Page::render(path, "# Retention\nText.\n"));
+        let html = results(&pages, "retention").html;
+        assert_eq!(links(&html), ["a.md#retention", "internals/formats/archive.md#retention"]);
+    }
+
+    #[test]
+    fn keywords_find_the_first_section_of_their_page() {
+        let pages = [Page::render("operations/cluster.md", "# A\nText.\n## B\nText.\n")];
+        for query in ["failover", "sharding"] {
+            let html = results(&pages, query).html;
+            assert_eq!(links(&html), ["operations/cluster.md#a"], "{query}");
+        }
+    }
+
+    #[test]
     fn keywords_belong_to_existing_pages() {
-        for (path, _) in KEYWORDS {
+        for &(path, _) in KEYWORDS {
             assert!(std::path::Path::new("../docs").join(path).is_file(), "{path}");
         }
     }

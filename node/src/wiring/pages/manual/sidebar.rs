@@ -25,6 +25,7 @@ struct Entry {
 
 impl Sidebar {
     /// Each second-level heading starts a chapter. The first link of a table row or list item is an entry.
+    /// Links in paragraphs are not, so the index can link to pages that the sidebar leaves out.
     pub(super) fn from_index(markdown: &str) -> Self {
         let events = parse(markdown);
         let mut chapters: Vec<Chapter> = Vec::new();
