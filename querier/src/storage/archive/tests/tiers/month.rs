@@ -1,4 +1,4 @@
-//! A dashboard of 30 days, before and after the samples of its first half have expired. The manual shows this table.
+//! A dashboard of 30 days, before and after the samples of its first half have expired.
 
 use std::fmt::Write as _;
 
@@ -16,7 +16,14 @@ const PANELS: [&str; 5] = [
     "quantile_over_time(0.9, load[1h])",
 ];
 
-const MANUAL: &str = include_str!("../../../../../../docs/operations/storage.md");
+/// For each panel: one point before and after its day has expired, and the largest difference in the month.
+const EXPECTED: &str = "\
+| `increase(requests_total[1h])` | 12472.941 | 12472.941 | none |
+| `max_over_time(load[1h])` | 112.000 | 112.000 | none |
+| `avg_over_time(load[1h])` | 103.983 | 103.983 | none |
+| `rate(requests_total[1h15s])` | 3.465 | 3.465 | 0.0 %, with an info |
+| `quantile_over_time(0.9, load[1h])` | 111.000 | 110.000 | 2.1 %, with an info |
+";
 
 /// A counter that begins anew every few days, and a gauge; both follow the time of day, with noise.
 fn month() -> History {
@@ -107,5 +114,5 @@ async fn a_month_is_the_same_after_its_first_samples_have_expired_or_says_that_i
         writeln!(table, "| `{query}` | {:.3} | {:.3} | {largest} |", before[point], after[point])
             .unwrap();
     }
-    assert!(MANUAL.contains(&table), "docs/operations/storage.md should have:\n{table}");
+    assert_eq!(table, EXPECTED);
 }
