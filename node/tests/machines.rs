@@ -1,5 +1,4 @@
-//! What `cluster.md`, `scaling.md` and `production.md` of `docs/operations` have people type on several machines. This one
-//! plays them all.
+//! Runs the commands that `docs/operations/cluster.md` shows for several machines, all on this one.
 //!
 //! Each block marked `sh` begins with where it is typed: `# on a, b and c`. A machine is a folder and two ports
 //! here, so `/var/lib`, `/etc`, `a:9095` and `:9009` are read as those, and `systemctl` is the test itself. Nodes
@@ -20,6 +19,8 @@ use testkit::wait::{TIMEOUT, await_for, eventually};
 
 /// What a node logs once it serves.
 const READY: &str = "msg=ready";
+/// The heading of the page's last section, which starts a cluster of its own.
+const PRODUCTION: &str = "\n## Production example\n";
 
 /// Machines by name. What the first one has in its folder, all have below `/etc/varve`.
 struct Room(BTreeMap<char, Machine>);
@@ -125,8 +126,11 @@ impl Room {
     }
 }
 
-fn read(name: &str) -> String {
-    fs::read_to_string(format!("../docs/operations/{name}")).expect("a page is text")
+/// The page up to its production example, and that example.
+fn sections() -> (String, String) {
+    let page = fs::read_to_string("../docs/operations/cluster.md").expect("a page is text");
+    let (tasks, production) = page.split_once(PRODUCTION).expect("the page has the example");
+    (tasks.to_owned(), production.to_owned())
 }
 
 /// The contents of the code blocks that are marked with `language`.
@@ -153,7 +157,7 @@ fn blocks(page: &str) -> Vec<Block> {
 
 /// Machines on which nothing has been typed yet, and what the page has people type there.
 fn open() -> (Room, Vec<Block>) {
-    let page = [read("cluster.md"), read("scaling.md")].concat();
+    let (page, _) = sections();
     let blocks = blocks(&page);
     assert!(blocks.len() >= 7, "the page has {} blocks; has their form changed?", blocks.len());
     (Room::new(&page), blocks)
@@ -201,7 +205,8 @@ fn the_production_example_archives_notifies_and_backs_up() {
     receiver.set_nonblocking(true).expect("the socket is open");
     let address = receiver.local_addr().expect("the socket is bound");
     let deploy = fs::canonicalize("../deploy").expect("the folder is there");
-    let page = read("production.md")
+    let (_, page) = sections();
+    let page = page
         .replace("region=eu-west-1", &format!("endpoint=http://{}", moto.address))
         .replace("DNS:a,DNS:b,DNS:c", "IP:127.0.0.1")
         .replace("cp -r deploy/", &format!("cp -r {}/", deploy.display()));
