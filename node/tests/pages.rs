@@ -5,7 +5,7 @@
 //! goes to the background until the page starts another or shows `^C`, and `127.0.0.1:9009` is a
 //! free port. A command `# exits with 1` must do so; one that ends in `--watch` must answer twice
 //! before its `^C`. The page about archives needs samples that are days old, and is typed by [`storage`].
-//! Each page starts in an empty folder, unless it continues another one. [`examples`] runs the pages with several servers.
+//! Each page starts in an empty folder, and [`sessions`] adds commands to some. [`examples`] runs the pages with several servers.
 //!
 //! Needs `amtool` of the package `prometheus-alertmanager`.
 
@@ -13,10 +13,13 @@
 
 #[path = "pages/examples.rs"]
 mod examples;
+#[path = "pages/sessions.rs"]
+mod sessions;
 #[path = "pages/storage.rs"]
 mod storage;
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -34,8 +37,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const WATCH: &str = " --watch";
 /// The pages for operators.
 const OPERATIONS: &str = "../docs/operations";
-/// Pages that use one cluster, in this order.
-const CLUSTER_PAGES: [&str; 3] = ["cluster.md", "scaling.md", "failures.md"];
 
 /// One command of a page, and what must come of it.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -145,23 +146,20 @@ fn without_remark(step: Step) -> Step {
     }
 }
 
-/// The text of pages for operators, one after the other.
-fn joined(names: &[&str]) -> String {
-    let read = |name: &&str| fs::read_to_string(Path::new(OPERATIONS).join(name));
-    names.iter().map(|name| read(name).expect("a page is text")).collect()
+/// The text of a page, with the commands that [`sessions`] adds to it.
+fn session(path: &Path) -> String {
+    let name = path.file_name().and_then(OsStr::to_str).expect("a page has a name");
+    sessions::surround(name, &fs::read_to_string(path).expect("a page is text"))
 }
 
 fn pages() -> BTreeMap<PathBuf, String> {
     let root = Path::new("..");
     let operations = fs::read_dir(OPERATIONS).expect("the folder is there");
     let pages = operations.map(|entry| entry.expect("the folder is readable").path());
-    let is_joined =
-        |path: &Path| storage::PAGES.iter().chain(&CLUSTER_PAGES).any(|name| path.ends_with(name));
-    let pages = pages.filter(|path| !is_joined(path));
+    let pages = pages.filter(|path| !path.ends_with(storage::PAGE));
     let others = ["README.md", "docs/sql.md", "docs/reference/limits.md"];
     let pages = pages.chain(others.map(|path| root.join(path)));
-    let pages = pages.map(|path| (path.clone(), fs::read_to_string(path).expect("a page is text")));
-    pages.chain([(Path::new(OPERATIONS).join(CLUSTER_PAGES[0]), joined(&CLUSTER_PAGES))]).collect()
+    pages.map(|path| (path.clone(), session(&path))).collect()
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `docs/operations/storage.md` and `archive.md`, typed at a node that has taken five days of samples.
+//! `docs/operations/storage.md`, typed at a node that has taken five days of samples.
 //!
 //! The bucket of the page is one of `moto` here, its newest archived day is that of the samples, and its sizes are those of
 //! a larger fleet.
@@ -19,10 +19,10 @@ use testkit::query::QueryClient;
 use testkit::terminal::{Terminal, lacking};
 use testkit::wait::await_for;
 
-use super::{Step, is_start, joined, start, steps, without_remark};
+use super::{OPERATIONS, Step, is_start, session, start, steps, without_remark};
 
-/// The second page continues the first.
-pub(super) const PAGES: [&str; 2] = ["storage.md", "archive.md"];
+/// The page that this module runs.
+pub(super) const PAGE: &str = "storage.md";
 /// The newest archived day on the page.
 const PAGE_DAY: &str = "2026-06-09";
 /// The new place of the archive, but for where its server is.
@@ -127,12 +127,12 @@ fn plain_lines(text: &str) -> Vec<String> {
 #[test]
 #[ignore = "needs moto"]
 fn what_the_page_about_archives_shows_happens_to_five_days_of_samples() {
-    let page = joined(&PAGES);
+    let page = session(&Path::new(OPERATIONS).join(PAGE));
     let mut reader = Reader::new();
     let ledger = reader.terminal.folder.path().join("ledger");
     let mut commands = 0;
     for step in steps(&page).into_iter().map(without_remark) {
-        println!("{PAGES:?}: {}", step.command);
+        println!("{PAGE}: {}", step.command);
         commands += 1;
         if is_start(&step.command) {
             start(&mut reader.terminal, &step.command);
@@ -141,7 +141,7 @@ fn what_the_page_about_archives_shows_happens_to_five_days_of_samples() {
             reader.ask(&step);
         }
     }
-    assert_eq!(commands, 7, "has the form of the page changed?");
+    assert_eq!(commands, 8, "has the form of the page changed?");
     let status = "curl -s 127.0.0.1:9009/api/v1/status/archive".to_owned();
     let answer = "{\"status\":\"success\",\"data\":{\"archive\":\"s3://metrics/varve\",\"state\":\"used\",…}}";
     reader.ask(&Step { command: status, answer: answer.to_owned() });
