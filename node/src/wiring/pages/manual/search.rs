@@ -24,7 +24,7 @@ const KEYWORDS: &[(&str, &str)] = &[
     ("operations/backup.md", "disaster recovery"),
     ("operations/cluster.md", "high availability, highly available, failover, redundancy"),
     ("operations/cluster.md", "horizontal scaling, sharding, production"),
-    ("operations/recover.md", "node failure, outage, corruption"),
+    ("operations/recover.md", "disaster recovery, node failure, outage, corruption"),
     ("operations/reduce.md", "high cardinality, unused metrics, drop rules, delete series"),
     ("operations/security.md", "tls, authentication, single sign-on, sso, oidc, jwt"),
     ("operations/sizing.md", "capacity planning, requirements, scalability"),
