@@ -28,8 +28,8 @@ fn the_image_and_the_compose_file_work_as_the_manual_says() {
     with_engine(build_archive, |directory| {
         the_dockerfile_is_parsed(directory);
         containerd_names_the_image_as_the_chart_does(directory);
-        shell(directory, &documented("install.md", "docker load "));
-        shell(directory, &documented("compose.md", "docker tag "));
+        shell(directory, &documented("docker load "));
+        shell(directory, &documented("docker tag "));
         the_image_has_the_notices(directory);
         the_image_finds_its_archive(directory);
         import_seaweedfs(directory);
@@ -69,7 +69,7 @@ fn the_dockerfile_is_parsed(directory: &Path) {
 }
 
 fn containerd_names_the_image_as_the_chart_does(directory: &Path) {
-    shell(directory, &documented("install.md", "ctr "));
+    shell(directory, &documented("ctr "));
     let manifests = fs::read_to_string("../deploy/kubernetes/varve.yaml").unwrap();
     let image = manifests.lines().find_map(|line| line.trim().strip_prefix("image: ")).unwrap();
     // The kubelet asks for the full name.
@@ -120,7 +120,7 @@ impl Stack {
         let sources = ["../deploy/compose", "../deploy/rules"];
         succeed(Command::new("cp").args(["-R", "--no-preserve=mode"]).args(sources).arg(directory));
         let stack = Self { directory: directory.join("compose") };
-        stack.shell(&documented("compose.md", "cp example.env "));
+        stack.shell(&documented("cp example.env "));
         stack.shell("sed -i 's/_PASSWORD=$/&secret/; s/^ADMIN_API=.*/ADMIN_API=true/' .env");
         stack
     }
@@ -131,7 +131,7 @@ impl Stack {
 
     /// Starts all services but Grafana, and waits until Docker reports Varve as healthy.
     fn up(&self) {
-        let up = documented("compose.md", "docker compose up ");
+        let up = documented("docker compose up ");
         self.shell(&format!("{up} --pull=never --no-build varve s3 bucket"));
         await_eq("the health check", &"healthy".to_owned(), || {
             self.inspect("varve", "{{.State.Health.Status}}")
@@ -167,7 +167,7 @@ impl Stack {
         assert_eq!(self.inspect("varve", "{{.HostConfig.ReadonlyRootfs}}"), "true");
         let lines = "'imported 7 %s\\n# EOF\\n' $(date --date='2 days ago' +%s)";
         self.shell(&format!("mkdir history; printf {lines} > history/2026.om"));
-        self.shell(&documented("compose.md", "docker compose run --rm --volume \"$PWD/history"));
+        self.shell(&documented("docker compose run --rm --volume \"$PWD/history"));
     }
 }
 
@@ -178,9 +178,9 @@ impl Drop for Stack {
     }
 }
 
-/// The first line of a page of the manual that begins with `start`, without its comment.
-fn documented(page: &str, start: &str) -> String {
-    let page = fs::read_to_string(Path::new("../docs/operations").join(page)).unwrap();
+/// The first line of the installation guide that begins with `start`, without its comment.
+fn documented(start: &str) -> String {
+    let page = fs::read_to_string("../docs/operations/install.md").unwrap();
     let line = page.lines().find(|line| line.starts_with(start));
     let line = line.unwrap_or_else(|| panic!("the manual has no command `{start}`"));
     line.split(" #").next().unwrap().replace("VERSION", VERSION)
