@@ -1,4 +1,4 @@
-//! The snippets of the manual's page about Influx lines and pushed text, against a real node.
+//! Influx lines and pushed text against a real node, from the manual's snippets and from client libraries.
 
 use std::io::Write;
 use std::process::Command;
@@ -11,8 +11,41 @@ use testkit::varve::Varve;
 
 use crate::senders::{python, run, snippet};
 
-const PAGE: &str = include_str!("../../../docs/operations/push.md");
+const PAGE: &str = include_str!("../../../docs/operations/opentelemetry.md");
 const URL: &str = "http://localhost:9009";
+
+const PUSHGATEWAY_EXAMPLE: &str = r#"
+from prometheus_client import CollectorRegistry, Gauge, push_to_gateway
+
+registry = CollectorRegistry()
+Gauge("backup_files", "Files in the last backup.", registry=registry).set(1200)
+push_to_gateway(
+    "http://localhost:9009/api/v1/import/prometheus",
+    job="backup",
+    grouping_key={"path": "/var/lib"},
+    registry=registry,
+)
+"#;
+
+const INFLUXDB_EXAMPLE: &str = r#"
+import os
+
+from influxdb_client import InfluxDBClient, Point
+from influxdb_client.client.write_api import SYNCHRONOUS
+
+token = os.environ.get("VARVE_TOKEN")
+with InfluxDBClient("http://localhost:9009", token, org="-", enable_gzip=True) as client:
+    point = Point("pump").tag("site", "north hall").field("rpm", 1450).field("running", True)
+    client.write_api(SYNCHRONOUS).write("-", record=point)
+"#;
+
+/// Telegraf's output for InfluxDB 1. The manual shows the one for InfluxDB 2.
+const TELEGRAF_V1: &str = r#"
+[[outputs.influxdb]]
+  urls = ["http://localhost:9009/influx"]
+"#;
+
+const PARTIAL_WRITE: &str = r#"partial write: 1 of 3 samples rejected: line 2, column 14: expected a number, a boolean or a quoted string: "room celsius=warm""#;
 
 const TOKEN: &str = "write";
 const LOGINS: &str = "logins:\n- {name: sender, rights: [write, read], \
@@ -55,8 +88,10 @@ fn the_snippets_for_curl_and_prometheus_client_store_their_samples() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Varve::new(directory.path());
     node.start();
-    run(Command::new("sh").arg("-ec").arg(snippet(PAGE, "curl").replace(URL, &node.url())));
-    run(python().arg("-c").arg(snippet(PAGE, "push_to_gateway").replace(URL, &node.url())));
+    for path in ["/write", "/api/v1/import/prometheus"] {
+        run(Command::new("sh").arg("-ec").arg(snippet(PAGE, path).replace(URL, &node.url())));
+    }
+    run(python().arg("-c").arg(PUSHGATEWAY_EXAMPLE.replace(URL, &node.url())));
     assert_eq!(value(&node, r#"room_celsius{floor="2"}"#), "21.5");
     assert_eq!(value(&node, r#"queue_length{queue="mail"}"#), "7");
     assert_eq!(value(&node, r#"backup_files{job="backup",path="/var/lib"}"#), "1200");
@@ -90,7 +125,7 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
     let mut node = Varve::new(directory.path())
         .with_variable("VARVE_WEB_LOGINS_FILE", logins.to_str().unwrap());
     node.start();
-    let script = snippet(PAGE, "InfluxDBClient").replace(URL, &node.url())
+    let script = INFLUXDB_EXAMPLE.replace(URL, &node.url())
         + "
     assert client.ping() and client.health().status == 'pass' and client.ready().status == 'ready'
     assert client.buckets_api().find_bucket_by_name('a').name == 'a'
@@ -101,10 +136,11 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
     let page = get(&node, "/query?g0.expr=up");
     assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
 
-    for (output, path) in
-        [("influxdb", "/write?db=telegraf"), ("influxdb_v2", "/api/v2/write?bucket=&org=")]
-    {
-        let configuration = snippet(PAGE, &format!("[[outputs.{output}]]"));
+    let telegraf_v2 = snippet(PAGE, "[[outputs.influxdb_v2]]");
+    for (output, configuration, path) in [
+        ("influxdb", TELEGRAF_V1, "/write?db=telegraf"),
+        ("influxdb_v2", telegraf_v2.as_str(), "/api/v2/write?bucket=&org="),
+    ] {
         let base = configuration.split('"').find_map(|it| it.strip_prefix(URL)).unwrap();
         let created =
             post_form(&node, &format!("{base}/query"), "q", r#"CREATE DATABASE "telegraf""#);
@@ -123,13 +159,12 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
         let line = format!("{output},host=a uptime=60u,uptime_format=\" 0:01\" {now_ms}000000\n");
         assert_eq!([write("wrong", &line).status, write(TOKEN, &line).status], [401, 204]);
         let partial = write(TOKEN, &format!("{line}room celsius=warm\n{output},host=a users=2i\n"));
-        let documented = snippet(PAGE, "celsius=warm");
         assert_eq!(
             (partial.status, partial.header("content-type")),
             (400, Some("application/json"))
         );
-        assert_eq!(json(&partial)["error"], documented.trim());
-        assert_eq!(json(&partial)["message"], documented.trim());
+        assert_eq!(json(&partial)["error"], PARTIAL_WRITE);
+        assert_eq!(json(&partial)["message"], PARTIAL_WRITE);
         assert_eq!(value(&node, &format!("{output}_uptime + {output}_users")), "62");
     }
 }

@@ -1,4 +1,4 @@
-//! The manual's snippets, run by the OpenTelemetry SDKs for Python and JavaScript.
+//! The manual's settings, used by the OpenTelemetry SDKs for Python and JavaScript.
 
 use std::fs;
 use std::process::Command;
@@ -12,12 +12,45 @@ use crate::senders::{node_js, python, run, snippet};
 
 const MANUAL: &str = include_str!("../../../docs/operations/opentelemetry.md");
 
-/// What identifies the blocks of environment variables.
+/// What identifies the manual's blocks of environment variables.
 const BASIC: &str = "OTEL_SERVICE_NAME";
 const GRPC: &str = "PROTOCOL=grpc";
-const DELTA: &str = "PREFERENCE=delta";
-const NATIVE: &str = "base2_exponential";
 const LOGIN: &str = "Bearer";
+
+/// Environment variables that the manual does not show.
+const DELTA: (&str, &str) = ("OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE", "delta");
+const NATIVE: (&str, &str) = (
+    "OTEL_EXPORTER_OTLP_METRICS_DEFAULT_HISTOGRAM_AGGREGATION",
+    "base2_exponential_bucket_histogram",
+);
+
+const PYTHON_EXAMPLE: &str = r#"
+from opentelemetry.exporter.otlp.proto.http.metric_exporter import OTLPMetricExporter
+from opentelemetry.sdk.metrics import MeterProvider
+from opentelemetry.sdk.metrics.export import PeriodicExportingMetricReader
+
+provider = MeterProvider(metric_readers=[PeriodicExportingMetricReader(OTLPMetricExporter())])
+meter = provider.get_meter("shop")
+meter.create_counter("shop.orders").add(3, {"payment.method": "card"})
+meter.create_histogram("shop.order.duration", unit="s").record(0.25)
+provider.shutdown()
+"#;
+
+/// This exporter sends JSON.
+const JAVASCRIPT_EXAMPLE: &str = r#"
+const { OTLPMetricExporter } = require("@opentelemetry/exporter-metrics-otlp-http");
+const { detectResources, envDetector } = require("@opentelemetry/resources");
+const { MeterProvider, PeriodicExportingMetricReader } = require("@opentelemetry/sdk-metrics");
+
+const provider = new MeterProvider({
+  resource: detectResources({ detectors: [envDetector] }),
+  readers: [new PeriodicExportingMetricReader({ exporter: new OTLPMetricExporter() })],
+});
+const meter = provider.getMeter("shop");
+meter.createCounter("shop.orders").add(3, { "payment.method": "card" });
+meter.createHistogram("shop.order.duration", { unit: "s" }).record(0.25);
+provider.shutdown();
+"#;
 
 /// The token of each login is its name.
 const LOGINS: &str = "logins:
@@ -75,7 +108,7 @@ impl OtlpNode {
     fn python_example(&self, blocks: &[&str]) -> Command {
         let module = if blocks.contains(&GRPC) { "proto.grpc" } else { "proto.http" };
         let mut command = self.configure(python(), blocks);
-        command.arg("-c").arg(snippet(MANUAL, "get_meter").replace("proto.http", module));
+        command.arg("-c").arg(PYTHON_EXAMPLE.replace("proto.http", module));
         command
     }
 
@@ -103,7 +136,7 @@ fn the_python_sdk_exports_cumulative_metrics_and_deltas_over_http_and_grpc() {
         assert_eq!(node.values(r#"shop_order_duration_seconds_bucket{le="+Inf"}"#), ["1"]);
         assert_eq!(node.values(r#"target_info{telemetry_sdk_language="python"}"#), ["1"]);
         for protocol in [first, second] {
-            run(node.python_example(&[protocol, DELTA, NATIVE]).env(BASIC, "deltas"));
+            run(node.python_example(&[protocol]).envs([DELTA, NATIVE]).env(BASIC, "deltas"));
         }
         assert_eq!(node.values(r#"shop_orders_total{job="deltas"}"#), ["6"]);
         assert_eq!(node.values("histogram_sum(shop_order_duration_seconds)"), ["0.5"]);
@@ -114,9 +147,9 @@ fn the_python_sdk_exports_cumulative_metrics_and_deltas_over_http_and_grpc() {
 #[ignore = "needs nodejs"]
 fn the_javascript_sdk_exports_json() {
     let node = OtlpNode::start(&[]);
-    let script = snippet(MANUAL, "getMeter");
-    for (block, job) in [(BASIC, "checkout"), (DELTA, "deltas"), (DELTA, "deltas")] {
-        run(node.configure(node_js(), &[block]).env(BASIC, job).args(["-e", &script]));
+    for (variable, job) in [(None, "checkout"), (Some(DELTA), "deltas"), (Some(DELTA), "deltas")] {
+        let mut command = node.configure(node_js(), &[]);
+        run(command.envs(variable).env(BASIC, job).args(["-e", JAVASCRIPT_EXAMPLE]));
     }
     assert_eq!(node.values(ORDERS), ["3"]);
     assert_eq!(node.values("sort(shop_order_duration_seconds_sum)"), ["0.25", "0.5"]);
