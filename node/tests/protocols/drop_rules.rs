@@ -6,12 +6,13 @@ use proto::{remote_write as v1, remote_write_v2 as v2};
 use testkit::clock::this_second_ms;
 use testkit::http::HttpResponse;
 use testkit::samples::snappy;
+use testkit::terminal::{Terminal, lacking};
 use testkit::varve::Varve;
 
 use crate::lines::post;
 use crate::senders::snippet;
 
-const PAGE: &str = include_str!("../../../docs/operations/drop_rules.md");
+const PAGE: &str = include_str!("../../../docs/operations/reduce.md");
 const PROTOCOLS: usize = 5;
 
 fn remote_write(node: &Varve, message: &str, request: &impl Message) -> HttpResponse {
@@ -53,6 +54,13 @@ fn write_all(node: &Varve, prefix: &str, timestamp: i64) {
     }
 }
 
+/// The manual's drop rules and blocked queries, as one limits file.
+fn documented_limits() -> String {
+    let queries = snippet(PAGE, "blocked_queries");
+    let (_, queries) = queries.split_once("anonymous:\n").expect("the example has this tenant");
+    snippet(PAGE, "metric_relabel_configs") + queries
+}
+
 #[test]
 fn rules_apply_to_all_protocols_and_follow_reloads() {
     let directory = tempfile::tempdir().expect("there is room");
@@ -62,7 +70,8 @@ fn rules_apply_to_all_protocols_and_follow_reloads() {
         .with_variable("VARVE_LIMITS_FILE", &file.display().to_string())
         .with_variable("VARVE_WEB_ENABLE_LIFECYCLE", "true");
     node.start();
-    let (client, rules) = (node.client(), snippet(PAGE, "action: drop"));
+    let client = node.client();
+    let rules = documented_limits();
     let invalid = rules.replace("request_id", "(");
     let start_ms = this_second_ms() - 60_000;
     let steps = [(none, false), (rules.as_str(), true), (invalid.as_str(), true), (none, false)];
@@ -84,4 +93,24 @@ fn rules_apply_to_all_protocols_and_follow_reloads() {
     }
     let counter = r#"varve_gateway_relabel_dropped_samples_total{tenant="anonymous",rule="1"}"#;
     assert_eq!(node.own_metric(counter), 2 * PROTOCOLS as u64);
+}
+
+#[test]
+fn the_checks_name_a_pattern_without_effect_and_a_file_without_drop_rules() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let node = Varve::new(directory.path()).started();
+    let mut terminal = Terminal::new();
+    terminal.address.clone_from(&node.address);
+    let limits = r#"overrides: {anonymous: {blocked_queries: [{pattern: ".*debug.*"}]}}"#;
+    let warning = "limits.yml is valid; tenants with overrides: 1\n  warning: the pattern \".*debug.*\" \
+                   is not PromQL and blocks no query; is `regex: true` missing?";
+    let dashboard = r#"{"title": "Shop", "panels": [{"title": "Queue"}]}"#;
+    for (command, file, text, status, expected) in [
+        ("check limits", "limits.yml", limits, 0, warning),
+        ("usage check", "shop.json", dashboard, 1, "varve: invalid drop rules: shop.json:"),
+    ] {
+        std::fs::write(terminal.folder.path().join(file), text).expect("there is room");
+        let (code, output) = terminal.run(&format!("varve {command} {file}"));
+        assert_eq!((code, lacking(&output, expected)), (Some(status), None), "{output}");
+    }
 }
