@@ -63,7 +63,9 @@ fn parent_chart() -> tempfile::TempDir {
 
 /// The code blocks of one language in the guide for migrating from kube-prometheus-stack.
 fn migration_guide(language: &str) -> Vec<String> {
-    let guide = fs::read_to_string("../docs/operations/kube_prometheus_stack.md").unwrap();
+    let page = fs::read_to_string("../docs/operations/moving.md").unwrap();
+    let mut sections = page.split("\n## ");
+    let guide = sections.find(|it| it.starts_with("Migrate from kube-prometheus-stack")).unwrap();
     guide.split("```").filter_map(|it| it.strip_prefix(language)).map(str::to_owned).collect()
 }
 

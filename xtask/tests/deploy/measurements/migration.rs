@@ -57,16 +57,16 @@ fn watchdog_keeps_arriving_and_no_sum_changes() {
 
         cluster.deploy(&[beside, IMAGE]);
         let installed_ms = await_sums(&cluster.url("querier"));
-        check(cluster, "steps 1 and 2", installed_ms);
+        check(cluster, "step 1", installed_ms);
 
         let flags = ["--wait", "--wait-for-jobs"];
         cluster.upgrade(CHART, &flags, &[beside, IMAGE, importing, ARCHIVE]).unwrap();
         import(cluster);
-        check(cluster, "step 3", history_ms);
+        check(cluster, "step 2", history_ms);
 
         cluster.deploy(&[beside, IMAGE, importing, ARCHIVE, &alertmanager_values(cluster)]);
         assert_eq!(notifications.recv_timeout(TIMEOUT).unwrap(), "Watchdog firing");
-        check(cluster, "step 4", history_ms);
+        check(cluster, "step 3", history_ms);
 
         stack::upgrade(&cluster.api, switched);
         drop(prometheus);
@@ -75,7 +75,7 @@ fn watchdog_keeps_arriving_and_no_sum_changes() {
             .delete(&format!("/api/v1/namespaces/monitoring/secrets/{}-admission", stack::NAME));
         check_data_sources(cluster);
         watch(&notifications);
-        check(cluster, "step 5", history_ms);
+        check(cluster, "step 4", history_ms);
     });
 }
 
