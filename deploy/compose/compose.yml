@@ -8,7 +8,7 @@
 #   http://localhost:3001   Grafana
 #
 # Other containers of this network reach Varve at http://varve:9009. To use your existing configuration, put your
-# prometheus.yml and alertmanager.yml into config/. docs/operations/compose.md has more.
+# prometheus.yml and alertmanager.yml into config/. docs/operations/install.md has more.
 
 name: varve
 

@@ -157,7 +157,8 @@ fn pages() -> BTreeMap<PathBuf, String> {
     let operations = fs::read_dir(OPERATIONS).expect("the folder is there");
     let pages = operations.map(|entry| entry.expect("the folder is readable").path());
     let pages = pages.filter(|path| !path.ends_with(storage::PAGE));
-    let others = ["README.md", "docs/sql.md", "docs/reference/limits.md"];
+    let others =
+        ["README.md", "docs/sql.md", "docs/reference/limits.md", "node/tests/pages/commands.md"];
     let pages = pages.chain(others.map(|path| root.join(path)));
     pages.map(|path| (path.clone(), session(&path))).collect()
 }

@@ -1,4 +1,5 @@
 # See docs/operations/kubernetes.md for installation and upgrades.
+# Warnings about unknown keys are in the release's notes; `helm template … | grep WARNING` shows them too.
 
 image:
   repository: varve
@@ -26,6 +27,7 @@ ingester:
 
 # Gateways accept writes and scrape targets.
 gateway:
+  # If you deploy with `helm template`, setting null or enabling autoscaling briefly scales the component down to one pod.
   replicas: 2         # null leaves the number to an autoscaler of your own
   autoscaling: {enabled: false, minReplicas: 2, maxReplicas: 10, targetCPUUtilizationPercentage: 70}
   # ClientIP keeps each sender on one gateway, whose cache then has its series. It helps with more than about 8 replicas, unless
@@ -92,6 +94,7 @@ web:
   # a scrape job. They are stored in a ConfigMap, so refer to files of the Secret. With a Secret, the defaults are:
   #   authorization: {credentials_file: /etc/varve/web/token}
   #   tls_config: {ca_file: /etc/varve/web/ca.crt, server_name: varve-querier.NAMESPACE}
+  # With a client certificate, also set authorization, unless the certificate is the login. An empty ca_file selects the system's CAs.
   client: {}
 
 # The URL at which users reach Varve. Without it, links in alerts, such as runbook_url, open only inside the cluster.
@@ -110,6 +113,7 @@ annotatedPods:
   enabled: true
 
 # The bundled Watchdog, and the rules about targets and hosts. Disable them if you have those of kube-prometheus.
+# This Watchdog has severity: info, which kube-prometheus' InfoInhibitor suppresses.
 generalRules:
   enabled: true
 
@@ -120,6 +124,7 @@ alertmanagerYml: |
 # The service account's annotations can name a cloud IAM role for the archive.
 # GKE Workload Identity also needs VARVE_ARCHIVE_INSTANCE_CREDENTIALS: "true" in env.
 serviceAccount:
+  # With perRole, also provide NAME-gateway and so on. Hooks and jobs keep their own accounts.
   existingName: ""    # an account to use instead of creating one; the chart binds its roles to it
   annotations: {}
   # An account for each component, such as varve-gateway, with only its permissions. All but the gateway's get the annotations
@@ -132,7 +137,8 @@ otlpGrpc: false
 # Serve Thanos' StoreAPI on port 10901 of the querier Service.
 thanosGrpc: false
 
-# The scope of service discovery: the whole cluster, or the release's namespace.
+# The scope of service discovery: the whole cluster, or the release's namespace. With false, your own jobs need
+# `namespaces: {own_namespace: true}`, and cannot read nodes or namespaces.
 discovery:
   clusterWide: true
 
