@@ -17,8 +17,8 @@ visit("the sidebar and the search lead to a section, without scripts", { javaScr
   await sidebar.getByText("Use", { exact: true }).click();
   await sidebar.getByRole("link", { name: "Web UI and dashboards" }).click();
   await haveTexts(sidebar.locator("[aria-current]"), ["Web UI and dashboards"]);
-  await sidebar.getByRole("link", { name: "Keyboard shortcuts" }).click();
-  await haveTexts(page.locator(":target"), ["Keyboard shortcuts"]);
+  await sidebar.getByRole("link", { name: "Run queries" }).click();
+  await haveTexts(page.locator(":target"), ["Run queries"]);
 
   await page.getByRole("searchbox").fill("err-varve-no-such-path");
   await page.keyboard.press("Enter");

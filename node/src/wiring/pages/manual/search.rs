@@ -22,8 +22,10 @@ const BYTES_BEFORE_MATCH: usize = 60;
 /// Common names for the subject of a page that its title lacks. They count as part of its first heading.
 const KEYWORDS: &[(&str, &str)] = &[
     ("operations/backup.md", "disaster recovery"),
-    ("operations/cluster.md", "high availability, highly available, failover, redundancy"),
-    ("operations/cluster.md", "horizontal scaling, sharding, production"),
+    (
+        "operations/cluster.md",
+        "high availability, highly available, failover, redundancy, horizontal scaling, sharding, production",
+    ),
     ("operations/recover.md", "disaster recovery, node failure, outage, corruption"),
     ("operations/reduce.md", "high cardinality, unused metrics, drop rules, delete series"),
     ("operations/security.md", "tls, authentication, single sign-on, sso, oidc, jwt"),
@@ -88,10 +90,10 @@ fn score<'a>(page: &'a Page, section: &'a Section, words: &[&str]) -> SectionMat
     let [title, mut heading, text] =
         [page.title(), section.heading.as_str(), section.text.as_str()]
             .map(str::to_ascii_lowercase);
-    if heading == title {
-        for (_, keywords) in KEYWORDS.iter().filter(|(path, _)| page.path == *path) {
-            heading.extend([", ", *keywords]);
-        }
+    if heading == title
+        && let Some((_, keywords)) = KEYWORDS.iter().find(|(path, _)| page.path == *path)
+    {
+        heading.extend([", ", *keywords]);
     }
     let points_for = |term: &str| {
         10 * usize::from(heading.contains(term))
