@@ -14,7 +14,7 @@ $ curl -s 127.0.0.1:9009/api/v2/silences -H 'Content-Type: application/json' -d 
 ```
 "#;
 
-/// Restores both from the backup that the page has taken.
+/// Restores the series and the silence from the backup that the page has taken.
 const AFTER_BACKUP: &str = r#"
 ```console
 ^C
