@@ -1,7 +1,7 @@
 // Makes the files of dist in memory. The same sources and the same lock file give the same bytes.
 
 import { readdirSync, readFileSync } from "node:fs";
-import { join, relative } from "node:path";
+import { dirname, join, relative } from "node:path";
 import { build } from "esbuild";
 
 /** npm runs every script in the folder of package.json. */
@@ -14,6 +14,32 @@ const lazyParts = {
     bundler.onResolve({ filter: /\/lazy\/(editor|plot)$/ }, ({ kind, path }) =>
       kind === "dynamic-import" ? { path: `./${path.split("/").pop()}.js`, external: true } : undefined,
     );
+  },
+};
+
+/**
+ * esbuild makes a chunk for each set of bundles that share code, but the node serves only one, shared.js. So each
+ * page's bundle imports all of the first load, and Explore gets its own copy of the dashboards' units.
+ */
+const oneSharedChunk = {
+  name: "one shared chunk",
+  setup(bundler) {
+    bundler.onLoad({ filter: /\/src\/lazy\/\w+\.tsx$/ }, ({ path }) => ({
+      contents: `import "../shell/shell";${readFileSync(path, "utf8")}`,
+      loader: "tsx",
+    }));
+    bundler.onResolve({ filter: /^\./ }, async ({ path, importer, namespace, kind, resolveDir }) => {
+      if (namespace !== "copy" && !importer.includes("/src/pages/explore/")) return undefined;
+      const resolved = await bundler.resolve(path, { kind, resolveDir });
+      return resolved.path.includes("/src/pages/dashboards/")
+        ? { path: relative(ROOT, resolved.path), namespace: "copy" }
+        : undefined;
+    });
+    bundler.onLoad({ filter: /./, namespace: "copy" }, ({ path }) => ({
+      contents: readFileSync(join(ROOT, path)),
+      resolveDir: dirname(join(ROOT, path)),
+      loader: "ts",
+    }));
   },
 };
 
@@ -31,11 +57,17 @@ export async function bundle() {
     write: false,
     plugins: [lazyParts],
   };
-  // The dashboards need the same Preact and stores as the other pages, so the common code goes into shared.js.
-  const pages = { app: "src/main.tsx", dashboards: "src/lazy/dashboards.tsx" };
+  // All pages need the same Preact and stores, so the common code goes into shared.js.
+  const pages = { app: "src/main.tsx", dashboards: "src/lazy/dashboards.tsx", explore: "src/lazy/explore.tsx" };
   const standalone = { app: "src/styles/app.css", editor: "src/lazy/editor.ts", plot: "src/lazy/plot.ts" };
   const builds = await Promise.all([
-    build({ ...options, entryPoints: pages, splitting: true, chunkNames: "shared" }),
+    build({
+      ...options,
+      entryPoints: pages,
+      splitting: true,
+      chunkNames: "shared",
+      plugins: [lazyParts, oneSharedChunk],
+    }),
     build({ ...options, entryPoints: standalone }),
   ]);
   const outputFiles = builds.flatMap((it) => it.outputFiles);

@@ -12,7 +12,7 @@ const PAGE_NAMES =
   "query|graph|dashboards|explore|cardinality|queries|alerts|silences|rules|targets|cluster|sources|archive|status";
 
 const PAGE = new RegExp(`^(/[\\w-]+)?/(${PAGE_NAMES})$`);
-const ASSET = /\/(assets\/((app|shared|dashboards|editor|plot)\.js|app\.css|icon\.svg|licenses\.txt))$/;
+const ASSET = /\/(assets\/((app|shared|dashboards|explore|editor|plot)\.js|app\.css|icon\.svg|licenses\.txt))$/;
 const TYPES = {
   ".html": "text/html",
   ".js": "text/javascript",

@@ -8,7 +8,7 @@ import { ArchivePage } from "../pages/archive";
 import { CardinalityPage } from "../pages/cardinality";
 import { ClusterPage } from "../pages/cluster/cluster";
 import { DashboardsPage } from "../pages/dashboards/page";
-import { ExplorePage } from "../pages/explore";
+import { ExplorePage } from "../pages/explore/page";
 import { KubernetesPage } from "../pages/kubernetes";
 import { QueriesPage } from "../pages/queries";
 import { QueryPage } from "../pages/query/query";
@@ -27,7 +27,7 @@ export interface Page {
   View: FunctionComponent;
 }
 
-type Entry = [title: string, key: string, View: FunctionComponent, icon: string];
+type Entry = [title: string, key: string, View: FunctionComponent, icon: string, path?: string];
 
 const SECTIONS: Record<string, Entry[]> = {
   Metrics: [
@@ -35,7 +35,7 @@ const SECTIONS: Record<string, Entry[]> = {
     ["Dashboards", "d", DashboardsPage, "M2 2h5v7H2zm7.5 0H14v3H9.5zM2 11.5h5V14H2zm7.5-4H14V14H9.5z"],
     ["Explore", "e", ExplorePage, "M7 2a5 5 0 1 0 0 10A5 5 0 0 0 7 2m3.6 8.6L14 14"],
     ["Cardinality", "c", CardinalityPage, "M2 3h12M2 6.3h8M2 9.7h5M2 13h2"],
-    ["Queries", "u", QueriesPage, "M8 4a5 5 0 1 0 0 10A5 5 0 0 0 8 4m0 2.5V9l1.5 1M6 1.5h4"],
+    ["Query activity", "u", QueriesPage, "M8 4a5 5 0 1 0 0 10A5 5 0 0 0 8 4m0 2.5V9l1.5 1M6 1.5h4", "queries"],
   ],
   Alerting: [
     ["Alerts", "a", AlertsPage, "M2.5 11.5h11L12 9V6a4 4 0 0 0-8 0v3zm4 2.5h3"],
@@ -52,7 +52,7 @@ const SECTIONS: Record<string, Entry[]> = {
 };
 
 export const PAGES: Page[] = Object.entries(SECTIONS).flatMap(([section, entries]) =>
-  entries.map(([title, key, View, icon]) => ({ path: title.toLowerCase(), title, section, key, icon, View })),
+  entries.map(([title, key, View, icon, path = title.toLowerCase()]) => ({ path, title, section, key, icon, View })),
 );
 
 export type Destination = Pick<Page, "path" | "title" | "View">;

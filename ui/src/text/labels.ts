@@ -19,6 +19,18 @@ export function formatLabelName(name: string): string {
   return /^[a-zA-Z_]\w*$/.test(name) ? name : quote(name);
 }
 
+/** A label name as a segment of an API path. Prometheus' escaping also covers `/` and `..`, which URLs cannot. */
+export function escapeLabelName(name: string): string {
+  if (formatLabelName(name) === name && !name.startsWith("U__")) return name;
+  const escape = (character: string) => (character === "_" ? "__" : `_${character.codePointAt(0)!.toString(16)}_`);
+  return `U__${name.replace(/^\d|[^a-zA-Z\d]/gu, escape)}`;
+}
+
+/** Empty if the label is missing. Its name may be `constructor`. */
+export function labelValue(labels: Labels, name: string): string {
+  return Object.hasOwn(labels, name) ? labels[name]! : "";
+}
+
 /** `up{job="node"}`. A metric name that needs quotes goes between the braces. */
 export function formatSeries(labels: Labels): string {
   const { __name__: name = "", ...others } = labels;

@@ -37,7 +37,7 @@ visit("a source is up, then down with its error", {}, async (page) => {
   );
   await page.goto(`${eu.pages}/explore?metric=remote_only`);
   await haveTexts(card(page, "Labels with the most values").locator("td"), ["room", "2", "region", "1"]);
-  await shows(page, "2 series in");
+  await page.getByRole("img", { name: "Average of remote_only" }).waitFor();
   const usage = await (await fetch(`${us.pages}/api/v1/status/metric_names_stats?le=0`)).text();
   assert.match(usage, /remote_only/, "exploring a metric does not count as using it");
 

@@ -146,6 +146,13 @@ export async function downloadCsv(page: Page, within: Page | Locator = page): Pr
   return readFileSync(await download.path(), "utf8");
 }
 
+/** The forms of the requests to a route, as they are sent. */
+export function formsTo(page: Page, route: string): Record<string, string>[] {
+  const forms: Record<string, string>[] = [];
+  page.on("request", (request) => request.url().endsWith(`api/v1/${route}`) && forms.push(request.postDataJSON()));
+  return forms;
+}
+
 export function queryPath(expr: string, others: Record<string, string> = {}): string {
   const entries = Object.entries({ expr, ...others }).map(([key, value]) => [`g0.${key}`, value]);
   return `query?${new URLSearchParams(entries)}`;

@@ -7,7 +7,8 @@ import { gzipSync } from "node:zlib";
 import { bundle } from "../../scripts/bundle.mjs";
 
 const FIRST_LOAD = ["index.html", "assets/app.js", "assets/shared.js", "assets/app.css", "assets/icon.svg"];
-const ALL = [...FIRST_LOAD, "assets/dashboards.js", "assets/editor.js", "assets/plot.js", "assets/licenses.txt"];
+const LAZY = ["dashboards", "explore", "editor", "plot"].map((name) => `assets/${name}.js`);
+const ALL = [...FIRST_LOAD, ...LAZY, "assets/licenses.txt"];
 
 test("dist has the files that the node serves, and a fresh build gives the same bytes", async () => {
   assert.deepEqual(readdirSync("dist", { recursive: true }).sort(), ["assets", ...ALL].sort());
@@ -20,7 +21,7 @@ test("dist has the files that the node serves, and a fresh build gives the same 
 
 for (const [name, paths, bytesMax] of [
   ["the first load", FIRST_LOAD, 60_000],
-  ["all of dist", ALL, 275_000],
+  ["all of dist", ALL, 300_000],
 ] as const) {
   test(`${name} has at most ${bytesMax} bytes when it is compressed`, (t) => {
     const bytes = paths.reduce((sum, path) => sum + gzipSync(readFileSync(`dist/${path}`), { level: 9 }).length, 0);

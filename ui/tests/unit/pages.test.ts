@@ -7,7 +7,6 @@ import { keptBy } from "../../src/pages/alerts/kept";
 import { readDraft } from "../../src/pages/alerts/silence_draft";
 import { lacksQuorum, losses, type Replica } from "../../src/pages/cluster/overview";
 import { byDashboard } from "../../src/pages/query_costs";
-import { metadataOf, suggestions } from "../../src/pages/suggestions";
 import { labelChanges } from "../../src/pages/targets/label_changes";
 
 test("a silence lasts for a duration or until an end, and an edit keeps its exact start", () => {
@@ -51,15 +50,6 @@ test("the costs of a dashboard are those of its queries", () => {
     { dashboard: "b", count: 4, failed: 2, seconds: 5, secondsMax: 3 },
     { dashboard: "a", count: 2, failed: 1, seconds: 4, secondsMax: 4 },
   ]);
-});
-
-test("the query for a metric suits its type", () => {
-  const best = (name: string, type?: string) => suggestions(name, type)[0]!.expr;
-  assert.equal(best("a_total"), "sum(rate(a_total[5m]))");
-  assert.equal(best("a_count", "gauge"), "topk(10, a_count)");
-  assert.equal(best("a_bucket", "histogram"), "histogram_quantile(0.9, sum by (le) (rate(a_bucket[5m])))");
-  assert.equal(best("a.b", "histogram"), 'histogram_quantile(0.9, sum(rate({"a.b"}[5m])))');
-  assert.equal(metadataOf("a_sum", { a: [{ type: "summary", help: "", unit: "" }] })?.type, "summary");
 });
 
 test("a relabel step shows only what it has changed", () => {

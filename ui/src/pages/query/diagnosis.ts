@@ -1,7 +1,7 @@
 // Evaluates the operands of a query one at a time, and finds where the series of an empty one get lost.
 
 import { asFailure, type Failure } from "../../api/failure";
-import type { Labels } from "../../text/labels";
+import { type Labels, labelValue } from "../../text/labels";
 import {
   dataOperandsOf,
   type Expr,
@@ -93,11 +93,7 @@ function instantQuery(node: Expr): string {
 
 /** The distinct values of a label, where the empty one stands for series without it. */
 export function valuesOf(series: Labels[], name: string): string[] {
-  return [...new Set(series.map((labels) => valueOf(labels, name)))].sort();
-}
-
-function valueOf(labels: Labels, name: string): string {
-  return Object.hasOwn(labels, name) ? labels[name]! : "";
+  return [...new Set(series.map((labels) => labelValue(labels, name)))].sort();
 }
 
 export function namesOf(series: Labels[]): string[] {
@@ -133,6 +129,12 @@ export function causeOf({ node, series, operands: all }: Operand): Cause | undef
   return operands.length > 0 ? { text: "This operation returns nothing for the series of its operands." } : undefined;
 }
 
+/** The name in a selector that has no series even without its other matchers. */
+export function missingName({ node, series, operands }: Operand): string | undefined {
+  if (!isSelector(node) || series?.length !== 0 || operands.length > 0) return undefined;
+  return node.matchers.find(({ name, type }) => name === "__name__" && type === "=")?.value;
+}
+
 /** `series` are those of the whole metric. Regular expressions differ in a browser, so they are not run here. */
 function selectorCause({ matchers }: Selector, series: Labels[]): Cause {
   if (series.length === 0) return { text: "No series has a sample at this time. Check the name and the time." };
@@ -149,7 +151,7 @@ function selectorCause({ matchers }: Selector, series: Labels[]): Cause {
 /** Nothing if some series match. */
 function mismatchOf({ on, labels, card }: Matching, left: Labels[], right: Labels[]): Cause | undefined {
   const keys = (series: Labels[], names: string[]) =>
-    new Set(series.map((one) => JSON.stringify(names.map((name) => valueOf(one, name)))));
+    new Set(series.map((one) => JSON.stringify(names.map((name) => labelValue(one, name)))));
   const haveMatch = (names: string[]) => {
     const others = keys(right, names);
     return [...keys(left, names)].some((key) => others.has(key));

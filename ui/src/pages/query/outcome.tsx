@@ -15,7 +15,7 @@ import { Explain, type Explanation } from "./explain";
 import { Graph } from "./graph";
 import { HeatmapGraph } from "./heatmap_graph";
 import { OperandTree } from "./operand_tree";
-import { type Grid, gridOf, type PanelState } from "./panel_state";
+import { type Grid, gridOf, type PanelState, zoomedRange } from "./panel_state";
 import { errorPlace } from "./parse_error";
 import { csvRows, type QueryResult, seriesOf } from "./result";
 import { ResultTable } from "./result_table";
@@ -25,8 +25,7 @@ interface OutcomeProps {
   state: PanelState;
   /** A new number runs the same query again. */
   round: number;
-  /** Without it, the graph cannot be zoomed. */
-  onChange?: (change: Partial<PanelState>) => void;
+  onChange: (change: Partial<PanelState>) => void;
 }
 
 interface ResultProps extends Omit<OutcomeProps, "round"> {
@@ -55,7 +54,12 @@ export function Outcome({ state, round, onChange }: OutcomeProps) {
   }
   if (!answer || (failure && !everyMs))
     return (
-      <Details evaluation={{ ...queries[0]!, letter: "", failure }} state={state} grid={gridOf(state, Date.now())} />
+      <Details
+        evaluation={{ ...queries[0]!, letter: "", failure }}
+        state={state}
+        grid={gridOf(state, Date.now())}
+        onChange={onChange}
+      />
     );
   const shared = { state, grid, onChange };
   return (
@@ -117,14 +121,13 @@ function Result({ evaluations, state, grid, onChange }: ResultProps & { evaluati
   );
   const series = useMemo(() => groups.flatMap((group) => group.series), [groups]);
   const { exemplars, failure } = useExemplars(state.tab === "graph" && state.hasExemplars ? groups : [], grid);
-  const zoom = (startMs: number, endMs: number) =>
-    onChange?.({ endMs, rangeMs: Math.max(1, Math.round((endMs - startMs) / 1000)) * 1000 });
+  const zoom = (startMs: number, endMs: number) => onChange(zoomedRange(startMs, endMs));
   const view = () => {
     const { answer } = evaluations[0] as Evaluation<QueryResult>;
     if (state.tab === "trace") return answer?.trace && <Trace root={answer.trace} />;
     if (series.length === 0) return null;
     if (state.tab === "table") return <ResultTable series={series} type={answer!.value.resultType} />;
-    const drawing = { grid, exemplars, onZoom: onChange && zoom };
+    const drawing = { grid, exemplars, onZoom: zoom };
     if (state.displayMode === "heatmap") return <HeatmapGraph series={series} {...drawing} />;
     return (
       <Graph groups={groups} {...drawing} isStacked={state.displayMode === "stacked"} isFromZero={state.isFromZero} />

@@ -31,6 +31,8 @@ export interface PanelState {
   hasExemplars: boolean;
   /** One of `REFRESH_INTERVALS`, or empty for no automatic refresh. */
   refresh: string;
+  /** Measured if an expression needs it, and not part of the URL. */
+  scrapeIntervalMs?: number;
 }
 
 /** A link must not repeat its queries at any rate. */
@@ -156,6 +158,11 @@ export function gridOf(
   const stepMs = 1000 * (ROUND_STEPS_S.find((step) => step >= wantedS) ?? Math.round(wantedS / DAY_S) * DAY_S);
   const lastMs = Math.floor(wantedEndMs / stepMs) * stepMs;
   return { startMs: lastMs - Math.ceil(rangeMs / stepMs) * stepMs, endMs: lastMs, stepMs };
+}
+
+/** The range that the user has dragged over, in whole seconds. */
+export function zoomedRange(startMs: number, endMs: number): Pick<PanelState, "rangeMs" | "endMs"> {
+  return { endMs, rangeMs: Math.max(1, Math.round((endMs - startMs) / 1000)) * 1000 };
 }
 
 export function gridParameters({ startMs, endMs, stepMs }: Grid) {
