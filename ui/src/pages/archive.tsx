@@ -24,7 +24,7 @@ interface Span {
   bytes: number;
 }
 
-interface Tier {
+export interface Tier {
   resolution: string;
   retentionSeconds: number | null;
   files: number;
@@ -57,13 +57,13 @@ const day = (seconds: number) => formatTime(seconds * 1000, "utc").slice(0, 10);
 /** A day ends with its midnight, which has the next day's date. */
 const lastDay = ({ end }: Span) => day(end - 1);
 
+export function formatRetention({ retentionSeconds }: Tier): string {
+  return retentionSeconds ? formatDuration(retentionSeconds * 1000) : "unlimited";
+}
+
 const TIER_COLUMNS: Column<Tier>[] = [
   { title: "Tier", cell: ({ resolution }) => <strong>{resolution}</strong> },
-  {
-    title: "Retention",
-    kind: "tight",
-    cell: ({ retentionSeconds: kept }) => (kept ? formatDuration(kept * 1000) : "unlimited"),
-  },
+  { title: "Retention", kind: "tight", cell: formatRetention },
   { title: "First day", kind: "tight", cell: ({ spans }) => (spans[0] ? day(spans[0].start) : "–") },
   { title: "Last day", kind: "tight", cell: ({ spans }) => (spans[0] ? lastDay(spans.at(-1)!) : "–") },
   { title: "Files", kind: "number", cell: ({ files }) => formatCount(files) },

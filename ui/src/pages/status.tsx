@@ -8,8 +8,10 @@ import { Loaded } from "../parts/notice";
 import { type Column, Table } from "../parts/table";
 import { Time } from "../parts/values";
 import { useParameter } from "../shell/address";
+import { formatLimit } from "../text/limits";
 import { formatBytes, formatCount } from "../text/number";
 import { isFound } from "../text/search";
+import { formatRetention, type Tier } from "./archive";
 
 interface Runtime {
   startTime: string;
@@ -57,7 +59,7 @@ export function StatusPage() {
                 noun="limits"
                 columns={settingColumns("Limit")}
                 portion={12}
-                rows={Object.entries(value).map(([name, limit]) => [name, JSON.stringify(limit)])}
+                rows={Object.entries(value).map(([name, limit]) => [name, formatLimit(name, limit)])}
               />
             )}
           </Loaded>
@@ -92,12 +94,28 @@ function RuntimeFacts(runtime: Runtime) {
             <Time at={runtime.lastConfigTime} /> {reload}
           </>,
         ],
-        ["Retention", runtime.storageRetention],
+        ["Retention", <Retention raw={runtime.storageRetention} />],
         ["Memory limit", memory > Number.MAX_SAFE_INTEGER ? "none" : formatBytes(memory)],
         ["Worker threads", formatCount(runtime.GOMAXPROCS)],
         ["Async tasks", formatCount(runtime.goroutineCount)],
       ]}
     />
+  );
+}
+
+/** The runtime information covers only raw samples. The archive keeps its rollups for longer. */
+function Retention({ raw }: { raw: string }) {
+  const tiers = useAnswer<{ tiers: Tier[] }>("api/v1/status/archive/timeline").answer?.value.tiers ?? [];
+  const rollups = tiers.filter(({ resolution }) => resolution !== "raw");
+  return (
+    <>
+      <p>{raw} for raw samples</p>
+      {rollups.map((tier) => (
+        <p>
+          {formatRetention(tier)} for {tier.resolution} rollups
+        </p>
+      ))}
+    </>
   );
 }
 

@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import type { Failure } from "../api/failure";
 import type { Answer } from "../api/request";
 import type { Asked } from "../api/use_answer";
+import { annotationText } from "../text/annotations";
 import type { Tone } from "./layout";
 
 export function Notice({ tone, title, children }: { tone: Tone; title: string; children?: ComponentChildren }) {
@@ -45,12 +46,12 @@ export function Annotations({ answer }: { answer: Answer<unknown> }) {
     <>
       {answer.warnings.map((text) => (
         <Notice tone="warn" title="Warning:">
-          {text}
+          {annotationText(text)}
         </Notice>
       ))}
       {answer.infos.map((text) => (
         <Notice tone="info" title="Info:">
-          {text}
+          {annotationText(text)}
         </Notice>
       ))}
     </>

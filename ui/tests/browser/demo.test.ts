@@ -7,6 +7,7 @@ import {
   assertAccessible,
   button,
   card,
+  formsTo,
   hasDrawn,
   hasLoaded,
   haveTexts,
@@ -163,6 +164,57 @@ visit("the explorer finds a metric, and its labels lead to their cardinality", {
   await shows(page, `${series_count} series in`);
 });
 
+visit("Explore leads from a latency to its cause, queries only what is in view, and is not usage", {}, async (page) => {
+  const metric = "project_ai_request_duration_seconds_bucket";
+  const usage = async () => (await demo.ask(`api/v1/status/metric_names_stats?match_pattern=${metric}`)).records;
+  const usageBefore = await usage();
+  const instant = formsTo(page, "query");
+  const ranges = formsTo(page, "query_range");
+  const values = page.locator(".breakdown h3");
+  const graphedValues = () => ranges.flatMap(({ query }) => /endpoint="(.*?)"/.exec(query!)?.[1] ?? []);
+  await page.goto(`${demo.pages}/explore?metric=${metric}`);
+  await shows(page, /^90th percentile[\d.]+ m?s$/);
+
+  await button(page, "endpoint").click();
+  await haveTexts(values, ["/images", "/speech", "/chat", "/lessons", "/search"]);
+  await hasDrawn(page.locator(".breakdown .chart").first());
+  assert.equal(instant.filter(({ query }) => query!.startsWith("topk(")).length, 1);
+  assert(!graphedValues().includes("/search"));
+  await page.locator(".breakdown .chart").last().scrollIntoViewIfNeeded();
+  await hasDrawn(page.locator(".breakdown .chart").last());
+  assert.equal(graphedValues().filter((value) => value === "/search").length, 1);
+
+  await values.getByText("/images").click();
+  await haveTexts(page.locator(".filter code"), ['endpoint="/images"']);
+  await button(page, "Longer range").click();
+  await button(page, "Median").click();
+  await button(page, "instance").click();
+  await page.reload();
+  await shows(page, "Sorted by the median");
+  await page.getByRole("img", { name: `Median of ${metric}` }).waitFor();
+  for (const { query } of [...instant, ...ranges]) assert.match(query!, /__ignore_usage__=""/);
+  assert.deepEqual(await usage(), usageBefore);
+
+  for (let i = 0; i < 4; i++) await page.goBack();
+  await haveTexts(page.locator(".filter"), []);
+  await page.getByRole("link", { name: "Open /speech in Query" }).click();
+  await haveTexts(page.locator(".cm-content"), [
+    `histogram_quantile(0.9, sum by (le) (rate(${metric}{endpoint="/speech"}[5m])))`,
+  ]);
+  await hasDrawn(page);
+  await eventually(async () => assert.notDeepEqual(await usage(), usageBefore));
+});
+
+visit("URLs of Grafana and Prometheus open the matching page, also below a prefix", {}, async (page) => {
+  await page.goto(`${demo.pages}/prometheus/d/app-red/title?from=now-2h&to=now`);
+  await page.locator(".dashboard").waitFor();
+  assert.equal(await page.getByLabel("Range", { exact: true }).inputValue(), "2h");
+  await page.goto(`${demo.pages}/flags`);
+  await haveTexts(page.locator("tr:has(:text-is('max_fetched_series_per_query')) .setting"), ["unlimited"]);
+  await page.getByRole("link", { name: "Query activity" }).click();
+  await page.waitForURL(`${demo.pages}/queries`);
+});
+
 visit("the timeline has a lane for each tier, with the days that it has", {}, async (page) => {
   await page.goto(`${demo.pages}/archive`);
   for (const tier of ["raw", "5m", "1h", "1d"])
@@ -233,7 +285,7 @@ visit("the first load is small, and the query page works before the editor has c
 const PAGES: [string, string | RegExp, string?][] = [
   [queryPath("", { tab: "sql", sql: PEAKS }), "rows in", "sql"],
   [`${queryPath(RATES, { tab: "graph" })}&g1.expr=up`, 'job="varve"'],
-  [`explore?search=project_ai_re&metric=${METRIC}`, "series in"],
+  [`explore?search=project_ai_re&metric=${METRIC}&filter=status%3D"200"&by=endpoint`, "Sorted by"],
   ["cardinality", "Label pairs with the most series"],
   ["queries", "Slow queries"],
   ["alerts?search=plugin", "of the calls to the mail plugin"],
@@ -242,7 +294,7 @@ const PAGES: [string, string | RegExp, string?][] = [
   ["targets", /\d+ of \d+ up/],
   ["cluster", "3 of 3"],
   ["archive", "Days are in UTC"],
-  ["status?search=web", "--web.listen-address"],
+  ["status?search=web", "for 1d rollups"],
 ];
 
 for (const [path, text, name = path.split("?")[0]] of PAGES) {

@@ -117,3 +117,16 @@ visit("Explain shows the time of each call to a node, and the retry of a failed 
   await page.getByText("Internal execution plan").click();
   await shows(page, "NodeCallsExec: partitions=2");
 });
+
+visit("$__rate_interval follows the measured scrape interval, and a note has only its words", {}, async (page) => {
+  const nowMs = Date.now();
+  const scrapes = Array.from({ length: 10 }, (_, i) => ({ value: i, atMs: nowMs - (10 - i) * 60_000 }));
+  await remoteWrite(
+    node,
+    scrapes.map((it) => ({ ...it, labels: { __name__: "up", job: "slow" } })),
+  );
+  await page.goto(`${node.pages}/${queryPath("rate(up[$__rate_interval])")}`);
+  await shows(page, "$__rate_interval = 4m");
+  await shows(page, "1 series in");
+  await shows(page, /^Info: metric might not be a counter.*"up"$/);
+});

@@ -4,7 +4,17 @@ import assert from "node:assert/strict";
 import { before, test } from "node:test";
 import type { Page } from "playwright-core";
 import { formatExpr } from "../../src/pages/query/syntax_tree";
-import { assertAccessible, button, hasDrawn, hasLoaded, haveTexts, queryPath, shows, visit } from "../rig/browser";
+import {
+  assertAccessible,
+  button,
+  formsTo,
+  hasDrawn,
+  hasLoaded,
+  haveTexts,
+  queryPath,
+  shows,
+  visit,
+} from "../rig/browser";
 import { eventually } from "../rig/eventually";
 import { remoteWrite } from "../rig/remote_write";
 import { Varve } from "../rig/varve";
@@ -27,13 +37,6 @@ async function assertAccessibleEverywhere(page: Page): Promise<void> {
     await page.setViewportSize({ width, height: 800 });
     await assertAccessible(page);
   }
-}
-
-/** The forms of the requests to a route, as they are sent. */
-function formsTo(page: Page, route: string): Record<string, string>[] {
-  const forms: Record<string, string>[] = [];
-  page.on("request", (request) => request.url().endsWith(`api/v1/${route}`) && forms.push(request.postDataJSON()));
-  return forms;
 }
 
 test("the text of a syntax tree parses to the same tree", async () => {
@@ -83,6 +86,10 @@ visit("an empty result shows each operand's series, and the labels that fail to 
     await shows(page, cause);
     assert.equal(await page.locator(".operands .notice").count(), 1);
   }
+  await shows(page, "No metric is named reqests. Did you mean requests?");
+  await assertAccessible(page);
+  await page.getByRole("link", { name: "requests", exact: true }).click();
+  await haveTexts(page.locator(".legend button"), ['{job="api"}20']);
 });
 
 visit("the extra queries of an empty result are limited in number, series and time", {}, async (page) => {

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { replaceName, similarNames } from "../../src/pages/query/spelling";
 import { causeOf, diagnose, SERIES_MAX } from "../../src/pages/query/diagnosis";
 import type { Expr, Matching } from "../../src/pages/query/syntax_tree";
 import type { Labels } from "../../src/text/labels";
@@ -55,4 +56,22 @@ test("a large operand is marked as truncated, and a failure ends the queries", a
   );
   assert(!isComplete && failure?.message.includes("timeout"));
   assert.equal(causeOf(root), undefined);
+});
+
+test("a mistyped name gets the closest names, and an existing or unrelated one gets none", () => {
+  const names = ["http.requests", "latency_bucket", "latency_count", "node_load1", "node_load15", "up"];
+  const cases = {
+    pu: ["up"],
+    node_laod1: ["node_load1"],
+    HTTP_requests: ["http.requests"],
+    latency: ["latency_bucket", "latency_count"],
+    node_load1: [],
+    memory: [],
+  };
+  for (const [typed, expected] of Object.entries(cases)) assert.deepEqual(similarNames(typed, names), expected, typed);
+});
+
+test("a suggestion replaces only whole names, and quotes a name that needs it", () => {
+  assert.equal(replaceName('a{b="a c"} + a_b + {"a"}', "a", "x"), 'x{b="a c"} + a_b + {"x"}');
+  assert.equal(replaceName('rate(a[5m]) / a{b="c"}', "a", "x.y"), 'rate({"x.y"}[5m]) / {"x.y", b="c"}');
 });

@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { annotationText } from "../../src/text/annotations";
+import { formatLimit } from "../../src/text/limits";
 import { refusalText } from "../../src/api/failure";
 import { formatCsv } from "../../src/text/csv";
 import { formatDuration, formatElapsed, parseDuration } from "../../src/text/duration";
@@ -107,4 +109,18 @@ test("the message of a refusal is found in each of its forms", () => {
   for (const body of ['{"status":"error","error":"no"}', '{"code":602,"message":"no"}', '"no"\n', "no\n"])
     assert.equal(refusalText(body, 400), "no");
   assert.equal(refusalText("", 404), "The response has status 404.");
+});
+
+test("a note loses Prometheus' prefix and position, and any other text stays", () => {
+  assert.equal(annotationText('PromQL info: not a counter: "a" (1:24)'), 'not a counter: "a"');
+  assert.equal(annotationText('source "us": PromQL warning: odd'), 'source "us": odd');
+  assert.equal(annotationText("a store has failed (1:2)"), "a store has failed (1:2)");
+});
+
+test("a limit of 0 is unlimited, unless it has another meaning", () => {
+  const limits = { ingestion_rate: 0, max_total_query_length: "0s", max_global_exemplars_per_user: 0, other: 5 };
+  assert.deepEqual(
+    Object.entries(limits).map(([name, value]) => formatLimit(name, value)),
+    ["unlimited", "unlimited", "0", "5"],
+  );
 });

@@ -1,8 +1,9 @@
 // The tree of an expression's operands, with the series of each, and the cause where one is empty.
 
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { asFailure } from "../../api/failure";
 import { request } from "../../api/request";
+import { useAnswer } from "../../api/use_answer";
 import { Bounded } from "../../parts/bounded";
 import { Badge } from "../../parts/layout";
 import { FailureNotice, Loading, Notice } from "../../parts/notice";
@@ -15,13 +16,16 @@ import {
   diagnose,
   type Diagnosis,
   evaluateOperands,
+  missingName,
   namesOf,
   type Operand,
   QUERIES_MAX,
   SERIES_MAX,
   valuesOf,
 } from "./diagnosis";
+import { readPanels, writePanels } from "./panel_state";
 import { type QueryResult, seriesOf } from "./result";
+import { replaceName, similarNames } from "./spelling";
 import { type Expr, formatExpr, hasSeries } from "./syntax_tree";
 
 /** For all queries of one diagnosis together. */
@@ -78,6 +82,7 @@ export function OperandTree(props: OperandTreeProps) {
           )}
         </span>
       </p>
+      {root && <Suggestions root={root} />}
       {root ? (
         <ul class="operands">
           <OperandView {...root} />
@@ -91,6 +96,49 @@ export function OperandTree(props: OperandTreeProps) {
           To go further, run one of them as a query.
         </Notice>
       )}
+    </>
+  );
+}
+
+function missingNames(operand: Operand): string[] {
+  return [missingName(operand) ?? [], ...operand.operands.map(missingNames)].flat();
+}
+
+/** Each suggestion links to this page, with the name replaced in its expressions. */
+function Suggestions({ root }: { root: Operand }) {
+  const missing = [...new Set(missingNames(root))];
+  const names = useAnswer<string[]>(missing.length > 0 ? "api/v1/label/__name__/values" : undefined).answer?.value;
+  const suggested = useMemo(
+    () => missing.map((typed) => ({ typed, similar: similarNames(typed, names ?? []) })),
+    [root, names],
+  );
+  const correctedUrl = (typed: string, name: string) => {
+    const correct = (expr: string) => replaceName(expr, typed, name);
+    const panels = readPanels(location.search).map((it) => ({
+      ...it,
+      expr: correct(it.expr),
+      otherExprs: it.otherExprs.map(correct),
+    }));
+    return `query${writePanels(panels)}`;
+  };
+  return (
+    <>
+      {suggested
+        .filter(({ similar }) => similar.length > 0)
+        .map(({ typed, similar }) => (
+          <Notice tone="info" title={`No metric is named ${typed}.`}>
+            Did you mean{" "}
+            {similar.map((name, i) => (
+              <>
+                {i > 0 && " or "}
+                <a class="code" href={correctedUrl(typed, name)}>
+                  {name}
+                </a>
+              </>
+            ))}
+            ?
+          </Notice>
+        ))}
     </>
   );
 }

@@ -4,7 +4,7 @@ import { useId, useLayoutEffect, useState } from "preact/hooks";
 import { asFailure, type Failure } from "../../api/failure";
 import { request } from "../../api/request";
 import { Tabs } from "../../parts/fields";
-import { Notice } from "../../parts/notice";
+import { Loading, Notice } from "../../parts/notice";
 import { Controls } from "./controls";
 import { EmptyPanel } from "./empty_panel";
 import { queriesOf } from "./evaluation";
@@ -13,6 +13,7 @@ import { ExpressionList } from "./expression_list";
 import { HistoryDialog, remember } from "./history";
 import { Outcome, QueryFailure } from "./outcome";
 import { EXPRESSIONS_MAX, expressionsOf, type PanelState, type Tab } from "./panel_state";
+import { useScrapeInterval } from "./scrape_interval";
 import { SqlExamples, SqlOutcome } from "./sql";
 import { describeVariables, expand, formatWithVariables } from "./variables";
 
@@ -129,7 +130,9 @@ interface TabContentProps extends Pick<PanelProps, "state" | "onChange"> {
   onRun: (text: string, change?: Partial<PanelState>) => void;
 }
 
-function TabContent({ state, round, onChange, onRun }: TabContentProps) {
+function TabContent({ state: stored, round, onChange, onRun }: TabContentProps) {
+  const measured = useScrapeInterval(stored);
+  const state = { ...stored, scrapeIntervalMs: measured.answer?.value };
   const { tab, sql } = state;
   const expr = queriesOf(state)[0]?.expr ?? "";
   const variables = describeVariables(expressionsOf(state).join(" "), state);
@@ -138,8 +141,14 @@ function TabContent({ state, round, onChange, onRun }: TabContentProps) {
   return (
     <>
       <Controls state={state} onChange={onChange} />
-      {variables.length > 0 && <code class="muted">{variables.join(", ")}</code>}
-      {expr === "" ? <EmptyPanel onRun={onRun} /> : <Outcome state={state} round={round} onChange={onChange} />}
+      {measured.isLoading && !measured.answer ? (
+        <Loading />
+      ) : (
+        <>
+          {variables.length > 0 && <code class="muted">{variables.join(", ")}</code>}
+          {expr === "" ? <EmptyPanel onRun={onRun} /> : <Outcome state={state} round={round} onChange={onChange} />}
+        </>
+      )}
     </>
   );
 }

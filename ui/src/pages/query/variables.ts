@@ -11,7 +11,7 @@ const FIRST_PLACEHOLDER = 98_701;
 
 /** An instant query uses the step and the range of its graph, so that both show the same values. */
 export function expand(expr: string, state: PanelState): string {
-  return expandIntervals(expr, { stepMs: gridOf(state, 0).stepMs, rangeMs: state.rangeMs });
+  return expandIntervals(expr, { ...state, stepMs: gridOf(state, 0).stepMs });
 }
 
 /** Each variable in `text` with its value, such as `$__range = 3600s`. */
