@@ -34,12 +34,12 @@ export function Explore() {
           <div class="row">
             <TimeControls state={{ rangeMs, endMs, isRange: true }} onChange={changeState} />
           </div>
-          <div class="row">
-            <CopyLinkButton />
-            <button onClick={() => setRefreshes(refreshes + 1)}>Refresh</button>
-          </div>
+          <button onClick={() => setRefreshes(refreshes + 1)}>Refresh</button>
         </div>
-        <Filters scope={scope} />
+        <div class="row apart">
+          <Filters scope={scope} />
+          <CopyLinkButton />
+        </div>
         {metric === "" ? (
           <div class="card">
             <Empty>Choose a metric to see its graph, and to break it down by label.</Empty>

@@ -164,46 +164,50 @@ visit("the explorer finds a metric, and its labels lead to their cardinality", {
   await shows(page, `${series_count} series in`);
 });
 
-visit("Explore leads from a latency to its cause, queries only what is in view, and is not usage", {}, async (page) => {
-  const metric = "project_ai_request_duration_seconds_bucket";
-  const usage = async () => (await demo.ask(`api/v1/status/metric_names_stats?match_pattern=${metric}`)).records;
-  const usageBefore = await usage();
-  const instant = formsTo(page, "query");
-  const ranges = formsTo(page, "query_range");
-  const values = page.locator(".breakdown h3");
-  const graphedValues = () => ranges.flatMap(({ query }) => /endpoint="(.*?)"/.exec(query!)?.[1] ?? []);
-  await page.goto(`${demo.pages}/explore?metric=${metric}`);
-  await shows(page, /^90th percentile[\d.]+ m?s$/);
+visit(
+  "Explore leads from a latency to its cause, queries only what is in view, and is not usage",
+  { viewport: { width: 1280, height: 900 } },
+  async (page) => {
+    const metric = "project_ai_inference_duration_seconds_bucket";
+    const usage = async () => (await demo.ask(`api/v1/status/metric_names_stats?match_pattern=${metric}`)).records;
+    const usageBefore = await usage();
+    const instant = formsTo(page, "query");
+    const ranges = formsTo(page, "query_range");
+    const values = page.locator(".breakdown h3");
+    const graphedValues = () => ranges.flatMap(({ query }) => /model="(.*?)"/.exec(query!)?.[1] ?? []);
+    await page.goto(`${demo.pages}/explore?metric=${metric}`);
+    await shows(page, /^90th percentile[\d.]+ m?s$/);
 
-  await button(page, "endpoint").click();
-  await haveTexts(values, ["/images", "/speech", "/chat", "/lessons", "/search"]);
-  await hasDrawn(page.locator(".breakdown .chart").first());
-  assert.equal(instant.filter(({ query }) => query!.startsWith("topk(")).length, 1);
-  assert(!graphedValues().includes("/search"));
-  await page.locator(".breakdown .chart").last().scrollIntoViewIfNeeded();
-  await hasDrawn(page.locator(".breakdown .chart").last());
-  assert.equal(graphedValues().filter((value) => value === "/search").length, 1);
+    await button(page, "model").click();
+    await haveTexts(values, ["canvas", "deep", "voice", "swift"]);
+    await hasDrawn(page.locator(".breakdown .explored").first());
+    assert.equal(instant.filter(({ query }) => query!.startsWith("topk(")).length, 1);
+    assert(!graphedValues().includes("swift"));
+    await page.locator(".breakdown .explored").last().scrollIntoViewIfNeeded();
+    await hasDrawn(page.locator(".breakdown .explored").last());
+    assert.equal(graphedValues().filter((value) => value === "swift").length, 1);
 
-  await values.getByText("/images").click();
-  await haveTexts(page.locator(".filter code"), ['endpoint="/images"']);
-  await button(page, "Longer range").click();
-  await button(page, "Median").click();
-  await button(page, "instance").click();
-  await page.reload();
-  await shows(page, "Sorted by the median");
-  await page.getByRole("img", { name: `Median of ${metric}` }).waitFor();
-  for (const { query } of [...instant, ...ranges]) assert.match(query!, /__ignore_usage__=""/);
-  assert.deepEqual(await usage(), usageBefore);
+    await values.getByText("canvas").click();
+    await haveTexts(page.locator(".filter code"), ['model="canvas"']);
+    await button(page, "Longer range").click();
+    await button(page, "Median").click();
+    await button(page, "instance").click();
+    await page.reload();
+    await shows(page, "Sorted by the median");
+    await page.getByRole("img", { name: `Median of ${metric}` }).waitFor();
+    for (const { query } of [...instant, ...ranges]) assert.match(query!, /__ignore_usage__=""/);
+    assert.deepEqual(await usage(), usageBefore);
 
-  for (let i = 0; i < 4; i++) await page.goBack();
-  await haveTexts(page.locator(".filter"), []);
-  await page.getByRole("link", { name: "Open /speech in Query" }).click();
-  await haveTexts(page.locator(".cm-content"), [
-    `histogram_quantile(0.9, sum by (le) (rate(${metric}{endpoint="/speech"}[5m])))`,
-  ]);
-  await hasDrawn(page);
-  await eventually(async () => assert.notDeepEqual(await usage(), usageBefore));
-});
+    for (let i = 0; i < 4; i++) await page.goBack();
+    await haveTexts(page.locator(".filter"), []);
+    await page.getByRole("link", { name: "Open deep in Query" }).click();
+    await haveTexts(page.locator(".cm-content"), [
+      `histogram_quantile(0.9, sum by (le) (rate(${metric}{model="deep"}[5m])))`,
+    ]);
+    await hasDrawn(page);
+    await eventually(async () => assert.notDeepEqual(await usage(), usageBefore));
+  },
+);
 
 visit("URLs of Grafana and Prometheus open the matching page, also below a prefix", {}, async (page) => {
   await page.goto(`${demo.pages}/prometheus/d/app-red/title?from=now-2h&to=now`);

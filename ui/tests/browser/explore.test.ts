@@ -20,10 +20,10 @@ function minutely(labels: Record<string, string>, valueAt: (minute: number) => S
 before(async () => {
   node = await Varve.run([]);
   await remoteWrite(node, [
-    ...minutely({ __name__: "sent.bytes_total", [ROOM]: ODD }, (i) => i * 60 * 2048),
-    ...minutely({ __name__: "sent.bytes_total", [ROOM]: "hall" }, (i) => i * 60 * 10),
-    ...minutely({ __name__: "sent.bytes_total" }, (i) => i * 60 * 100),
-    ...minutely({ __name__: "wait_seconds", queue: "slow" }, (i) => ({ buckets: [0, 0, i + 1], sum: 3 * (i + 1) })),
+    ...minutely({ __name__: "sent.bytes_total", [ROOM]: ODD }, (i) => i * 60 * 2100),
+    ...minutely({ __name__: "sent.bytes_total", [ROOM]: "hall" }, (i) => i * 60 * 10.5),
+    ...minutely({ __name__: "sent.bytes_total" }, (i) => i * 60 * 150),
+    ...minutely({ __name__: "wait_seconds", queue: "slow" }, (i) => ({ buckets: [0, 0, i + 1], sum: 2.5 * (i + 1) })),
     ...minutely({ __name__: "wait_seconds", queue: "idle" }, () => ({ buckets: [1], sum: 1 })),
     ...minutely({ __name__: "pause_seconds", quantile: "0.5", job: "a" }, () => 0.002),
     ...minutely({ __name__: "pause_seconds", quantile: "0.9", job: "a" }, () => 0.04),
@@ -35,10 +35,10 @@ visit("a breakdown handles awkward names and a missing label, and filters are ad
   const heads = page.locator(".chart-head > :is(h3, strong)");
   await page.goto(`${node.pages}/explore?metric=sent.bytes_total&range=10m`);
   await button(page, ROOM).click();
-  await haveTexts(heads, [ODD, "2 KiB/s", `Without ${ROOM}`, "100 B/s", "hall", "10 B/s"]);
+  await haveTexts(heads, [ODD, "2.05 KiB/s", `Without ${ROOM}`, "150 B/s", "hall", "10.5 B/s"]);
   for (const [value, rate] of [
-    [ODD, "2 KiB/s"],
-    [`Without ${ROOM}`, "100 B/s"],
+    [ODD, "2.05 KiB/s"],
+    [`Without ${ROOM}`, "150 B/s"],
   ]) {
     await page.getByRole("link", { name: value, exact: true }).click();
     await haveTexts(page.locator(".chart-legend"), [`Rate${rate}`]);
@@ -51,15 +51,15 @@ visit("a breakdown handles awkward names and a missing label, and filters are ad
   await page.getByLabel("Value", { exact: true }).fill(ODD);
   await assertAccessible(page);
   await button(page, "Add").click();
-  await haveTexts(heads, [`Without ${ROOM}`, "100 B/s", "hall", "10 B/s"]);
+  await haveTexts(heads, [`Without ${ROOM}`, "150 B/s", "hall", "10.5 B/s"]);
   await page.locator(".filter").click();
-  await shows(page, "2 KiB/s");
+  await shows(page, "2.05 KiB/s");
 });
 
 visit("native histograms and summaries are recognized by their samples", {}, async (page) => {
   await page.goto(`${node.pages}/explore?metric=wait_seconds&range=10m&by=queue&view=avg`);
   await shows(page, "native histogram");
-  await haveTexts(page.locator(".chart-head > :is(h3, strong)"), ["slow", "3 s", "idle", "–"]);
+  await haveTexts(page.locator(".chart-head > :is(h3, strong)"), ["slow", "2.50 s", "idle", "–"]);
   await shows(page, "No observations");
   await page.getByRole("link", { name: "pause_seconds" }).click();
   await haveTexts(page.locator(".chart-legend > span"), ["quantile 0.52 ms", "quantile 0.940 ms"]);
@@ -74,7 +74,7 @@ visit("a long list of values is cut, and a new range queries only the graphs in 
     page.locator(".breakdown h3"),
     Array.from({ length: 60 }, (_, i) => String(69 - i)),
   );
-  await page.locator(".breakdown .chart").last().scrollIntoViewIfNeeded();
+  await page.locator(".breakdown .explored").last().scrollIntoViewIfNeeded();
   await page.getByRole("img", { name: "Average of 10" }).waitFor();
   await page.evaluate(() => scrollTo(0, 0));
   await button(page, "Longer range").click();

@@ -52,7 +52,7 @@ export function Chart(props: ChartProps) {
   const seen = useRef<ChartProps>(null);
   if (useIsVisible(element)) seen.current = props;
   return (
-    <div ref={element} class="stack close chart">
+    <div ref={element} class="stack close explored">
       {seen.current && <QueriedChart {...seen.current} />}
     </div>
   );

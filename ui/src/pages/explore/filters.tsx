@@ -14,7 +14,7 @@ export function Filters({ scope }: { scope: Scope }) {
   const [isAdding, setAdding] = useState(false);
   const { filters } = scope;
   return (
-    <div class="row filters" role="group" aria-label="Filters">
+    <div class="row" role="group" aria-label="Filters">
       {filters.map(formatMatcher).map((text, i) => (
         <button
           key={text}

@@ -32,6 +32,11 @@ export function MetricList({ scope, metadata }: MetricListProps) {
   );
 }
 
+/** A long name wraps between its words. */
+export function MetricName({ name }: { name: string }) {
+  return <code>{name.split(/(?<=[_.:])/).map((word) => [word, <wbr />])}</code>;
+}
+
 function Names({ names, scope, metadata }: MetricListProps & { names: string[] }) {
   const isFiltered = scope.filters.length > 0;
   const found = names.filter((name) => isFound(scope.search, name, metadataOf(name, metadata)?.help ?? ""));
@@ -55,7 +60,7 @@ function Names({ names, scope, metadata }: MetricListProps & { names: string[] }
             href={exploreUrl({ ...scope, metric: name, view: "", by: "" })}
             aria-current={name === scope.metric}
           >
-            <code>{name}</code>
+            <MetricName name={name} />
             <small>{metadataOf(name, metadata)?.help}</small>
           </a>
         ))}

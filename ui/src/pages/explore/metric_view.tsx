@@ -12,6 +12,7 @@ import { Breakdown } from "./breakdown";
 import { Chart, queryPageUrl } from "./chart";
 import { MetricLabels } from "./labels";
 import { describeMetric, type Metadata } from "./metric";
+import { MetricName } from "./metric_list";
 import { graphQuery, selectorOf, unrecorded, viewsOf } from "./queries";
 import { changeState, type Scope } from "./scope";
 
@@ -46,24 +47,26 @@ export function MetricView({ scope, metadata }: { scope: Scope; metadata?: Metad
   const expr = view && graphQuery(view, scope.filters, scope.grid);
   return (
     <div class="stack" ref={top}>
-      <Card title={<code>{scope.metric}</code>} aside={badges}>
+      <Card title={<MetricName name={scope.metric} />} aside={badges}>
         {metadata?.help && <p class="text">{metadata.help}</p>}
         {view && expr ? (
           <>
-            <div class="row apart">
-              <Switch
-                label="View"
-                value={view.id}
-                options={views.map(({ id, title }) => [id, title])}
-                onChange={(id) => changeState({ view: id })}
-              />
+            {views.length > 1 && (
               <div class="row">
-                <a href={queryPageUrl(selectorOf(scope.metric, scope.filters), scope, "table")}>Show all series</a>
-                <a href={queryPageUrl(expr, scope)}>Open in Query</a>
+                <Switch
+                  label="View"
+                  value={view.id}
+                  options={views.map(({ id, title }) => [id, title])}
+                  onChange={(id) => changeState({ view: id })}
+                />
               </div>
-            </div>
+            )}
             <Chart view={view} scope={scope} name={scope.metric} isOverview />
-            <code class="muted">{expr}</code>
+            <div class="row">
+              <code class="explored-query">{expr}</code>
+              <a href={queryPageUrl(selectorOf(scope.metric, scope.filters), scope, "table")}>Show all series</a>
+              <a href={queryPageUrl(expr, scope)}>Open in Query</a>
+            </div>
           </>
         ) : (
           <Loading />
