@@ -33,5 +33,5 @@ function OneDashboard({ uid }: { uid: string }) {
       </>
     );
   }
-  return <Loaded asked={asked}>{(file) => <DashboardView file={file} />}</Loaded>;
+  return <Loaded asked={asked}>{(file) => <DashboardView file={file} uid={uid} />}</Loaded>;
 }

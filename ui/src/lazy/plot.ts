@@ -15,6 +15,8 @@ export interface PlotLine {
   dash?: number[];
   hasPoints?: boolean;
   fillOpacity?: number;
+  /** In a heatmap, a colour for each instant. It replaces the shades of `colour`. */
+  cellColours?: string[];
   /** In a stack, the position of the line at which the fill ends. */
   below?: number;
 }
@@ -165,14 +167,15 @@ function drawCells(plot: uPlot, { lines: rows, cellSeconds }: PlotContent): void
   const width = cellSeconds ? x(cellSeconds) - x(0) : bbox.width / Math.max(1, instants.length - 1);
   const clamp = (x: number) => Math.round(Math.min(Math.max(x, bbox.left), bbox.left + bbox.width));
   ctx.save();
-  for (const [row, { colour, values }] of rows.entries()) {
+  for (const [row, { colour, values, cellColours }] of rows.entries()) {
     const [top, bottom] = [Math.round(plot.valToPos(row + 1, "y", true)), Math.round(plot.valToPos(row, "y", true))];
-    ctx.fillStyle = colour;
+    const margin = cellColours ? Math.floor((bottom - top) / 10) : 0;
     for (const [step, value] of values.entries()) {
-      if (value == null || value <= 0) continue;
+      if (value == null || (value <= 0 && !cellColours)) continue;
       const [left, right] = [clamp(x(instants[step]!) - width / 2), clamp(x(instants[step]!) + width / 2)];
-      ctx.globalAlpha = 0.08 + 0.92 * Math.sqrt(value / most);
-      ctx.fillRect(left, top, right - left, bottom - top);
+      ctx.fillStyle = cellColours?.[step] ?? colour;
+      ctx.globalAlpha = cellColours ? 0.85 : 0.08 + 0.92 * Math.sqrt(value / most);
+      ctx.fillRect(left, top + margin, right - left, bottom - top - 2 * margin);
     }
   }
   ctx.restore();
@@ -218,8 +221,13 @@ function cursorOf(plot: uPlot, { lines, rowBounds, markers }: PlotContent): Plot
     if (!best || distance < best.distance) best = { line, height, distance };
   }
   if (!best) return undefined;
-  const { colour, axis } = lines[best.line]!;
-  return { line: best.line, step, colour, ...place(plot.data[0][step]!, best.height, axis) };
+  const { colour, cellColours, axis } = lines[best.line]!;
+  return {
+    line: best.line,
+    step,
+    colour: cellColours?.[step] ?? colour,
+    ...place(plot.data[0][step]!, best.height, axis),
+  };
 }
 
 function zoom(plot: uPlot, onZoom: PlotSettings["onZoom"]): void {

@@ -11,6 +11,8 @@ export interface PlotAxis {
   isLogarithmic?: boolean;
   /** Puts the ticks at values that are round in the axis' unit. */
   steps?: keyof typeof TICK_STEPS;
+  /** Labels the middle of each row of a heatmap, instead of its edges. */
+  isBetweenSteps?: boolean;
   min?: number;
   max?: number;
   /** Values that the axis covers even if no line reaches them. */
@@ -63,21 +65,28 @@ export function scaleOf({ min, max, includes = [], isLogarithmic }: PlotAxis): u
   return { range, distr: isLogarithmic ? 3 : 1 };
 }
 
+const rowMiddles: uPlot.Axis.Splits = (_plot, _axis, _min, rowCount, distance) =>
+  Array.from({ length: Math.ceil(rowCount / distance) }, (_, i) => i * distance + 0.5);
+
 /** The style sheet gives the host the colours of the axes. */
 export function axesOf(host: HTMLElement, valueAxes: PlotAxis[]): uPlot.Axis[] {
   const { color, borderTopColor } = getComputedStyle(host);
   const grid = { stroke: borderTopColor, width: 1 };
   const common = { stroke: color, font: FONT, grid, ticks: { show: false } };
   const plainFormat = (ticks: number[]) => ticks.map((tick) => formatValue(tick, 10));
-  const valueAxis = ({ format = plainFormat, label, isRight, isHidden, steps }: PlotAxis, i: number): uPlot.Axis => ({
+  const valueAxis = (
+    { format = plainFormat, label, isRight, isHidden, steps, isBetweenSteps }: PlotAxis,
+    i: number,
+  ): uPlot.Axis => ({
     ...common,
     ...(steps && { incrs: TICK_STEPS[steps] }),
+    ...(isBetweenSteps && { splits: rowMiddles }),
     ...(label && { label, labelFont: FONT, labelSize: 16 }),
     scale: scaleKey(i),
     show: !isHidden,
     side: isRight ? 1 : 3,
     space: steps === "whole" ? 16 : host.clientHeight < 240 ? 22 : 30,
-    grid: { ...grid, show: i === 0 },
+    grid: { ...grid, show: i === 0 && !isBetweenSteps },
     // A logarithmic axis has `null` for the ticks without a label.
     values: (_, ticks) => format(ticks.map((it) => it ?? 0)).map((text, at) => (ticks[at] === null ? "" : text)),
     size: (_, texts) => Math.min(200, 16 + 7 * Math.max(3, ...(texts ?? []).map((text) => text.length))),

@@ -116,13 +116,13 @@ visit(
   async (page) => {
     await open(page, "faulty");
     for (const [title, message] of Object.entries({
-      Pie: 'The panel type "piechart" is not supported.',
+      Nodes: 'The panel type "nodeGraph" is not supported.',
       Logs: 'The data source "loki" is not supported.',
-      Filtered: 'The transformation "filterByValue" is not supported.',
+      Trend: 'The transformation "regression" is not supported.',
       Pattern: "Invalid regular expression",
       Syntax: "parse error",
       Quantile: "quantile value should be between 0 and 1",
-      Notes: MARKUP,
+      Notes: /^Call <me>$/,
     })) {
       await shows(panel(page, title), message);
     }
@@ -269,6 +269,7 @@ visit("all panel types are accessible in light, dark and narrow", TALL, async (p
       await assertAccessible(page);
     }
   }
+  await page.getByRole("button", { name: "Last 5m · site: east · room: All" }).click();
   await button(page, "room All").click();
   await assertAccessible(page);
 });

@@ -83,17 +83,23 @@ export const FAULTY: DashboardFile = {
   title: MARKUP,
   links: [{ title: "Script link", url: "javascript:alert(1)" }],
   panels: placed([
-    panel("piechart", "Pie", "vector(1)"),
+    panel("nodeGraph", "Nodes", "vector(1)"),
     panel("stat", "Logs", "vector(1)", { datasource: { type: "loki" } }),
-    panel("stat", "Filtered", "vector(1)", { transformations: [{ id: "filterByValue" }] }),
+    panel("stat", "Trend", "vector(1)", { transformations: [{ id: "regression" }] }),
     panel("stat", "Pattern", "vector(1)", {
-      fieldConfig: { overrides: [{ matcher: { id: "byRegexp", options: "(" } }] },
+      fieldConfig: {
+        overrides: [{ matcher: { id: "byRegexp", options: "(" }, properties: [{ id: "unit", value: "s" }] }],
+      },
     }),
     panel("stat", "Syntax", "sum("),
     panel("stat", "Quantile", "quantile(2, vector(1))"),
     panel("text", "Notes", "", {
       options: {
-        content: `# Runbook\n- ${MARKUP}\n- [script](javascript:alert) **bold** ![image](https://example.org/a.png)`,
+        content: [
+          "# Runbook",
+          `- ${MARKUP}<span class="x">Call</span> &lt;me&gt;`,
+          "- [script](javascript:alert) **bold** ![image](https://example.org/a.png)",
+        ].join("\n"),
       },
     }),
     panel("stat", MARKUP, "vector(7)"),

@@ -11,7 +11,7 @@ import { explainAbsence, selectorsOf } from "../../src/pages/dashboards/model/re
 import type { DashboardFile, Panel, Variable } from "../../src/pages/dashboards/model/schema";
 import { formatSorting, parseSorting } from "../../src/pages/dashboards/model/sorting";
 import { panelRange, resolveRange, roundInterval } from "../../src/pages/dashboards/model/time_range";
-import { type Ask, bindVariables, extracted, sorted } from "../../src/pages/dashboards/model/variables";
+import { type Ask, bindVariables, emptyVariables, extracted, sorted } from "../../src/pages/dashboards/model/variables";
 import { formatDuration } from "../../src/text/duration";
 import { formatTime } from "../../src/text/time";
 
@@ -98,6 +98,24 @@ test("only Prometheus targets run, and other sources are reported", () => {
   assert.throws(() => plan({}, "now-1h", { templating: { list } }), /ad hoc variable \$f/);
 });
 
+test("saved ad hoc filters become a selector", () => {
+  const filters = [
+    { key: "job", operator: "!=", value: 'a"b' },
+    { key: "k8s.pod", operator: "=|", values: ["a.1", "b"] },
+  ];
+  const list = [
+    { name: "f", type: "adhoc", filters },
+    { name: "logs", type: "adhoc", filters, datasource: { type: "loki" } },
+    { name: "g", type: "groupby", current: { value: [] } },
+  ];
+  assert.equal(plan({}, "now-1h", { templating: { list } }).filter, String.raw`{job!="a\"b", "k8s.pod"=~"a\\.1|b"}`);
+});
+
+test("a panel can hide the label of its own time range", () => {
+  assert.equal(plan({ timeFrom: "1m" }).rangeLabel, "Last 1m");
+  assert.equal(plan({ timeFrom: "1m", hideTimeOverride: true }).rangeLabel, "");
+});
+
 test("values are escaped for the string that they are in", async () => {
   const all = { includeAll: true };
   for (const [variable, template, expected] of [
@@ -108,6 +126,10 @@ test("values are escaped for the string that they are in", async () => {
     [custom(`'"\\`), `"$v" '$v'`, String.raw`"'\"\\" '\'"\\'`],
     [custom('job="a"'), "up{$v} # it's $v", 'up{job="a"} # it\'s $v'],
     [custom("p99 : 0.99", { multi: true }), "quantile($v, x)", "quantile(0.99, x)"],
+    [custom("Rate : rate"), "${v:value}(x)", "rate(x)"],
+    [custom("None :  ,Pod : \\, pod"), "by (job$v)", "by (job)"],
+    [custom("a,b", all), '"${v:join:|}"', '"a|b"'],
+    [custom('[{"text": "A", "value": "a"}]', { valuesFormat: "json" }), "$v", "a"],
   ] as const) {
     assert.equal(interpolateQuery(template, await bind([variable])), expected);
   }
@@ -137,6 +159,18 @@ test("variables can refer to later ones and to inputs, and a cycle fails its que
   assert.equal(interpolate("$v", exported), "prod-1");
   const cyclic = await bind([custom("$w"), custom("$v", { name: "w" })]);
   assert.throws(() => interpolateQuery("$v", cyclic), /Variable \$v: .* cycle/);
+});
+
+test("a variable without values is reported, but not those that depend on it", async () => {
+  const query = (name: string, text: string, rest = {}) => ({ name, type: "query", query: text, ...rest });
+  const list = [
+    query("job", "label_values(job)", { includeAll: true }),
+    query("pod", 'label_values(up{job="$job"}, pod)'),
+    query("zone", "label_values(zone)", { staticOptions: [{ text: "Any", value: ".*" }] }),
+  ];
+  const context = { dashboard: readDashboard({ templating: { list } }), range: rangeOf("now-1h") };
+  const bindings = await bindVariables({ ...context, ask: async () => [] as never }, new URLSearchParams());
+  assert.deepEqual(emptyVariables(bindings), [list[0]]);
 });
 
 test("a regular expression filters and extracts options", () => {

@@ -3,41 +3,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { resolveColour } from "../../src/pages/dashboards/model/colours";
-import { display, readingsOf, styleFrames } from "../../src/pages/dashboards/model/fields";
-import { displayName, type Frame, framesOf, type Result, rowNumbers } from "../../src/pages/dashboards/model/frames";
+import { display, readingsOf } from "../../src/pages/dashboards/model/fields";
+import { framesOf, type Result } from "../../src/pages/dashboards/model/frames";
 import { align, linesOf, plotLines } from "../../src/pages/dashboards/model/lines";
-import type { Query } from "../../src/pages/dashboards/model/queries";
 import { reduce } from "../../src/pages/dashboards/model/reducers";
-import type { FieldConfig, Override, Transformation } from "../../src/pages/dashboards/model/schema";
+import type { Transformation } from "../../src/pages/dashboards/model/schema";
 import { transform } from "../../src/pages/dashboards/model/transformations";
 import { formatTicks, formatUnit } from "../../src/pages/dashboards/model/units";
-import type { Sample } from "../../src/pages/query/result";
-
-/** Each key has the labels of a series, as in `pod=a&code=200`. The values are one step apart. */
-function result(settings: Partial<Query>, values: Record<string, (number | null)[]>): Result {
-  const grid = { startMs: 0, endMs: 0, stepMs: 1000 };
-  const query = { refId: "A", expr: "expr", legend: "", format: "", isInstant: false, grid, ...settings };
-  const series = Object.entries(values).map(([labels, numbers]) => ({
-    labels: Object.fromEntries(new URLSearchParams(labels)),
-    samples: numbers.flatMap((it, i): Sample[] => (it === null ? [] : [[(i * query.grid.stepMs) / 1000, String(it)]])),
-  }));
-  return { query, series };
-}
-
-function rowsOf(frame: Frame): string[] {
-  const rows = rowNumbers(frame).map((row) => frame.fields.map(({ values }) => values[row]).join());
-  return [frame.fields.map((field) => displayName(field, frame)).join(), ...rows];
-}
-
-const table = (results: Result[], ...steps: Transformation[]) =>
-  transform(framesOf(results), steps, new Map()).flatMap(rowsOf);
-
-function styled(results: Result[], defaults: FieldConfig = {}, overrides: Override[] = []) {
-  return styleFrames(framesOf(results), { fieldConfig: { defaults, overrides } }, new Map(), {
-    palette: ["#000000"],
-    zone: "utc",
-  });
-}
+import { result, styled, table } from "../rig/dashboard_results";
 
 const TABLES = [
   result({ format: "table" }, { "pod=a": [1], "pod=b": [2] }),
@@ -109,16 +82,38 @@ test("rows are grouped into a matrix or aggregated", () => {
 
 test("a setting that would change values is never skipped", () => {
   for (const step of [
-    { id: "filterByValue" },
+    { id: "regression" },
+    { id: "filterByValue", options: { filters: [{ config: { id: "sounds like" } }] } },
     { id: "constructor" },
-    { id: "calculateField" },
+    { id: "calculateField", options: { mode: "windowFunctions" } },
     { id: "merge", filter: {} },
   ]) {
     assert.throws(() => table([], step), /is not supported/);
     assert.deepEqual(table(TABLES, { ...step, disabled: true }), table(TABLES));
   }
-  assert.throws(() => reduce("logmin", [1]), /"logmin" is not supported/);
-  assert.throws(() => styled(TABLES, {}, [{ matcher: { id: "byValue" } }]), /"byValue" is not supported/);
+  assert.throws(() => reduce("mode", [1]), /"mode" is not supported/);
+});
+
+test("an unknown or invalid matcher refuses a panel only if its override could change a number", () => {
+  for (const matcher of [{ id: "byMood" }, { id: "byRegexp", options: "(" }]) {
+    const withProperty = (id: string) => styled(TABLES, {}, [{ matcher, properties: [{ id, value: "s" }] }]);
+    assert.deepEqual(withProperty("custom.lineWidth"), styled(TABLES));
+    for (const id of ["unit", "custom.transform"]) assert.throws(() => withProperty(id), /"byMood"|Invalid regular/);
+  }
+});
+
+test("an override can select series by their values", () => {
+  const results = [result({ legend: "{{d}}" }, { "d=zero": [0, 0], "d=none": [NaN], "d=some": [0, 5] })];
+  for (const [options, expected] of [
+    [{ reducer: "allIsZero", op: "gte", value: 0 }, "zero"],
+    [{ reducer: "allIsNull", op: "gte", value: 0 }, "none"],
+    [{ reducer: "max", op: "gte", value: 0 }, "zero,some"],
+    [{ reducer: "last", value: 5 }, "some"],
+  ] as const) {
+    const override = { matcher: { id: "byValue", options }, properties: [{ id: "unit", value: "s" }] };
+    const chosen = readingsOf(styled(results, {}, [override])).filter(({ field }) => field.config.unit === "s");
+    assert.equal(chosen.map(({ title }) => title).join(), expected);
+  }
 });
 
 test("reducers skip gaps and NaN", () => {
@@ -135,9 +130,18 @@ test("reducers skip gaps and NaN", () => {
     diff: 2,
     diffperc: 50,
     count: 5,
+    countAll: 6,
+    distinctCount: 5,
+    step: -3,
+    logmin: 1,
+    variance: 8.5,
+    p75: 6,
+    allIsZero: 0,
   };
   for (const [id, value] of Object.entries(expected)) assert.equal(reduce(id, [null, 4, 1, 9, 6, NaN]), value, id);
   assert.equal(reduce("mean", [NaN]), null);
+  assert.equal(reduce("delta", [1, 3, 0, 2, 7]), 7);
+  assert.equal(reduce("changeCount", [1, 1, null, 2, 1]), 2);
 });
 
 test("units scale and round as in Grafana", () => {

@@ -10,15 +10,15 @@ import { counted } from "../../text/number";
 import { readDashboard } from "./model/dashboard";
 import { interpolate } from "./model/interpolation";
 import { layOut, type PlacedSection } from "./model/layout";
-import type { DashboardFile } from "./model/schema";
+import { type DashboardFile, HIDDEN, text } from "./model/schema";
+import { emptyVariables, queryOf } from "./model/variables";
 import { PanelView, type ReportNeed } from "./panel";
 import { type Scope, setLists, toggled, useList, useScope } from "./scope";
-import { DashboardLinks, TimeBar } from "./toolbar";
-import { VariablePickers } from "./variable_pickers";
+import { Controls } from "./toolbar";
 
-export function DashboardView({ file }: { file: DashboardFile }) {
+export function DashboardView({ file, uid }: { file: DashboardFile; uid: string }) {
   const dashboard = useMemo(() => readDashboard(file), [file]);
-  const { scope, invalidRange, ...time } = useScope(dashboard);
+  const { scope, invalidRange, ...time } = useScope(dashboard, uid);
   useEffect(() => {
     subtitle.set(dashboard.title);
     return () => subtitle.set("");
@@ -27,13 +27,7 @@ export function DashboardView({ file }: { file: DashboardFile }) {
   const errors = [...(scope?.bindings.values() ?? [])].flatMap(({ error }) => error?.message ?? []);
   return (
     <div class="stack dashboard" aria-busy={scope?.range !== time.range}>
-      <TimeBar {...time} />
-      {scope && (
-        <div class="row apart">
-          <VariablePickers scope={scope} />
-          <DashboardLinks scope={scope} />
-        </div>
-      )}
+      <Controls scope={scope} {...time} />
       {invalidRange && (
         <Notice tone="warn" title={`The time range "${invalidRange}" is invalid.`}>
           The last six hours are shown.
@@ -73,6 +67,7 @@ function Sections({ scope }: { scope: Scope }) {
           .
         </Notice>
       )}
+      {needs.length === 0 && <EmptyVariables scope={scope} />}
       {enlarged ? (
         <div class="stack enlarged">
           <h2>
@@ -89,15 +84,39 @@ function Sections({ scope }: { scope: Scope }) {
   );
 }
 
+/** A hidden variable is often optional, such as `$cluster`. The empty panels that use it name it. */
+function EmptyVariables({ scope: { bindings } }: { scope: Scope }) {
+  const shown = emptyVariables(bindings).filter(({ hide }) => hide !== HIDDEN);
+  if (shown.length === 0) return null;
+  const names = new Intl.ListFormat("en").format(shown.map(({ name }) => `$${name}`));
+  return (
+    <Notice tone="info" title={`${names} ${shown.length > 1 ? "have" : "has"} no values in this time range.`}>
+      {shown.map((variable) => (
+        <p class="text">
+          <code>{interpolate(queryOf(variable), bindings, "pipe")}</code> has no result
+          {text(variable.regex) && (
+            <>
+              {" "}
+              that matches <code>{text(variable.regex)}</code>
+            </>
+          )}
+          .
+        </p>
+      ))}
+    </Notice>
+  );
+}
+
 function Row({ section, ...shared }: { section: PlacedSection; scope: Scope; onNeed: ReportNeed }) {
   const { key, row, bindings, panels, notes } = section;
   // The URL lists the rows whose state differs from the file.
   const parameter = row?.collapsed ? "expand" : "collapse";
   const listed = useList(parameter);
-  const isOpen = listed.includes(key) === (parameter === "expand");
+  const hasHeader = row && !row.hideHeader;
+  const isOpen = !hasHeader || listed.includes(key) === (parameter === "expand");
   return (
     <div class="stack close">
-      {row ? (
+      {hasHeader ? (
         <h2>
           <button
             class="fold"

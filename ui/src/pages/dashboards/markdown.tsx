@@ -1,7 +1,8 @@
-// Renders headings, lists, emphasis, code and links of Markdown as elements. HTML stays text, and images become links.
+// Renders headings, lists, emphasis, code and links of Markdown. HTML is reduced to its words, and images become links.
 
 import type { ComponentChildren } from "preact";
 import { WebLink } from "../../parts/values";
+import { withoutHtml } from "./model/html";
 import { type Bindings, interpolate, interpolateUrl } from "./model/interpolation";
 import { safeUrl } from "./model/links";
 
@@ -32,7 +33,7 @@ export function Markdown({ source, bindings }: { source: string; bindings: Bindi
     const items = contents.map((content) => <li>{content}</li>);
     return /^\d/.test(part) ? <ol>{items}</ol> : <ul>{items}</ul>;
   };
-  const parts = source
+  const parts = withoutHtml(source)
     .replaceAll("\r", "")
     .split(BLOCK)
     .map((part = "") => part.trim());

@@ -2,53 +2,49 @@
 
 import type { ComponentChildren, FunctionComponent } from "preact";
 import { useEffect, useErrorBoundary, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { Failure } from "../../api/failure";
-import { FailureNotice, Loading } from "../../parts/notice";
+import { Loading } from "../../parts/notice";
 import { setParameters, useParameter } from "../../shell/address";
-import { formatDuration } from "../../text/duration";
 import { useColours } from "../query/graph";
-import { Markdown } from "./markdown";
-import { mapValue, styleFrames } from "./model/fields";
+import type { DrawnType } from "./model/convert/panel";
+import { styleFrames } from "./model/fields";
+import { withoutHtml } from "./model/html";
 import { interpolate } from "./model/interpolation";
 import type { PlacedPanel } from "./model/layout";
-import type { Absence } from "./model/requirements";
-import { own, type Panel, text, Unsupported } from "./model/schema";
+import { text } from "./model/schema";
 import { type PanelData, usePanelData } from "./panel_data";
 import { PanelDetails, queryPageUrl } from "./panel_details";
+import { NoData, Refusal } from "./panel_messages";
+import { BarChart } from "./panels/bar_chart";
 import { Heatmap } from "./panels/heatmap";
-import { Scrolling, type VisualizationProps } from "./panels/parts";
+import type { VisualizationProps } from "./panels/parts";
+import { PieChart } from "./panels/pie_chart";
 import { BarGauge, Gauge, Stat } from "./panels/readings";
+import { States } from "./panels/states";
 import { TablePanel } from "./panels/table";
+import { TextPanel } from "./panels/text";
 import { TimeSeries } from "./panels/time_series";
 import type { Scope } from "./scope";
 
 /** Tells the dashboard about a missing exporter or job. Returns a function that withdraws the report. */
 export type ReportNeed = (need: string) => () => void;
 
-const VISUALIZATIONS: Record<string, FunctionComponent<VisualizationProps>> = {
+const VISUALIZATIONS: Record<DrawnType, FunctionComponent<VisualizationProps>> = {
   timeseries: TimeSeries,
   stat: Stat,
   gauge: Gauge,
   bargauge: BarGauge,
   table: TablePanel,
   heatmap: Heatmap,
+  piechart: PieChart,
+  barchart: BarChart,
+  "state-timeline": States,
+  "status-history": States,
 };
-
-function obstacleOf(panel: Panel): Error | undefined {
-  const { type, libraryPanel, options } = panel;
-  if (!type && libraryPanel)
-    return new Unsupported(`The library panel "${libraryPanel.name}", which is not in the file,`);
-  if (!own(VISUALIZATIONS, text(type))) return new Unsupported(`The panel type "${text(type)}"`);
-  if ("styles" in panel || (options && "fieldOptions" in options))
-    return new Unsupported("A panel from before Grafana 7");
-  const isCalculated = options?.calculate ?? ("dataFormat" in panel && panel.dataFormat === "timeseries");
-  return type === "heatmap" && isCalculated ? new Unsupported("A heatmap that calculates its buckets") : undefined;
-}
 
 export function PanelView({ placed, scope, onNeed }: { placed: PlacedPanel; scope: Scope; onNeed: ReportNeed }) {
   const { panel, bindings, x, y, w, h } = placed;
   const element = useRef<HTMLDivElement>(null);
-  const { data, isBusy, isOutdated } = usePanelData(placed, scope, element, obstacleOf(panel));
+  const { data, isBusy, isOutdated } = usePanelData(placed, scope, element);
   const { plan, absence, warnings = [] } = data;
   const [hasDetails, setDetails] = useState(false);
   useEffect(() => (absence?.need ? onNeed(absence.need) : undefined), [absence?.need]);
@@ -69,7 +65,11 @@ export function PanelView({ placed, scope, onNeed }: { placed: PlacedPanel; scop
             {title}
           </h3>
         )}
-        {plan?.rangeLabel && <small>{plan.rangeLabel}</small>}
+        {plan?.rangeLabel && (
+          <small class="clipped" title={plan.rangeLabel}>
+            {plan.rangeLabel}
+          </small>
+        )}
         <Actions placed={placed} data={data} onDetails={() => setDetails(true)} />
       </div>
       <div class="panel-body">
@@ -117,7 +117,7 @@ function Actions({ placed, data, onDetails }: { placed: PlacedPanel; data: Panel
       <button
         aria-label="Details"
         class={infos.length > 0 ? "noted" : ""}
-        title={infos.join("\n") || interpolate(panel.description, bindings) || "Details"}
+        title={infos.join("\n") || interpolate(withoutHtml(text(panel.description)), bindings).trim() || "Details"}
         onClick={onDetails}
       >
         <Icon path="M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2m0 5.5V11m0-6v.1" />
@@ -139,21 +139,7 @@ function Guarded({ data, children }: { data: PanelData; children: ComponentChild
   const [thrown, reset] = useErrorBoundary();
   useLayoutEffect(() => (thrown ? reset() : undefined), [data.plan]);
   const error: Error | undefined = data.error ?? thrown;
-  if (!error) return <>{children}</>;
-  if (error instanceof Failure)
-    return (
-      <Scrolling class="placeholder" label="Error">
-        <FailureNotice failure={error} />
-      </Scrolling>
-    );
-  return (
-    <Scrolling class="placeholder panel-message" label="Error">
-      <strong>This panel cannot be shown.</strong>
-      <small>
-        {error instanceof TypeError ? `A setting in the file has the wrong type: ${error.message}` : error.message}
-      </small>
-    </Scrolling>
-  );
+  return error ? <Refusal error={error} /> : <>{children}</>;
 }
 
 function Content({ placed, data, isBusy }: { placed: PlacedPanel; data: PanelData; isBusy: boolean }) {
@@ -164,41 +150,9 @@ function Content({ placed, data, isBusy }: { placed: PlacedPanel; data: PanelDat
     () => plan && frames && styleFrames(frames, panel, plan.bindings, { palette, zone: plan.range.zone }),
     [frames, palette],
   );
-  if (panel.type === "text") {
-    const { content = panel.content, mode = panel.mode ?? "markdown" } = panel.options ?? {};
-    return (
-      <Scrolling label="Text">
-        {mode === "markdown" ? (
-          <Markdown source={text(content)} bindings={bindings} />
-        ) : (
-          <pre>{interpolate(content, bindings)}</pre>
-        )}
-      </Scrolling>
-    );
-  }
+  if (panel.type === "text") return <TextPanel options={panel.options ?? {}} bindings={bindings} />;
   if (!plan || !styled) return isBusy ? <Loading /> : null;
-  if (absence || styled.length === 0) return <NoData panel={panel} {...absence} />;
-  const Visualization = VISUALIZATIONS[text(panel.type)]!;
-  return <Visualization frames={styled} options={panel.options ?? {}} plan={plan} panelKey={key} />;
-}
-
-function NoData({ panel, missing, need, recentRange, longStepMs }: Absence & { panel: Panel }) {
-  const defaults = panel.fieldConfig?.defaults ?? {};
-  // A file may show "0" for no data, which would be wrong while the exporter is missing.
-  const substitute = !need && !recentRange && text(mapValue(defaults, null)?.text ?? defaults.noValue);
-  return (
-    <Scrolling class="panel-message no-data" label="No data">
-      <strong>{substitute || (recentRange ? "No data at this step" : "No data")}</strong>
-      {missing && <small>No samples of {missing}</small>}
-      {longStepMs && <small>A step of {formatDuration(longStepMs)} can skip short series. Try a shorter range.</small>}
-      {recentRange && (
-        <>
-          <button class="quiet" onClick={() => setParameters(recentRange)}>
-            Shorten the range to 5m
-          </button>
-          <small>There are samples after the last step.</small>
-        </>
-      )}
-    </Scrolling>
-  );
+  if (absence || styled.length === 0) return <NoData placed={placed} plan={plan} absence={absence ?? {}} />;
+  const Visualization = VISUALIZATIONS[panel.type as DrawnType];
+  return <Visualization frames={styled} panel={panel} options={panel.options ?? {}} plan={plan} panelKey={key} />;
 }

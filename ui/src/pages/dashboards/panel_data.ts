@@ -4,6 +4,7 @@ import type { RefObject } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
 import { gridParameters } from "../query/panel_state";
 import { type QueryResult, seriesOf } from "../query/result";
+import { countInBuckets } from "./model/buckets";
 import { type Frame, framesOf } from "./model/frames";
 import { urlValues } from "./model/interpolation";
 import type { PlacedPanel } from "./model/layout";
@@ -43,18 +44,14 @@ function useVisibility(element: RefObject<HTMLElement | null>): boolean | undefi
   return isVisible;
 }
 
-/** `obstacle` is the reason why the panel cannot be drawn. Its queries are then only planned, to open them in Query. */
-export function usePanelData(
-  placed: PlacedPanel,
-  scope: Scope,
-  element: RefObject<HTMLElement | null>,
-  obstacle?: Error,
-) {
+/** The queries of a panel that cannot be drawn are only planned, to open them in Query. */
+export function usePanelData(placed: PlacedPanel, scope: Scope, element: RefObject<HTMLElement | null>) {
   const { panel, bindings } = placed;
+  const { obstacle } = panel;
   const isVisible = useVisibility(element);
   const subject = JSON.stringify(scope.dashboard.variables.map(({ name }) => urlValues(bindings.get(name)!)));
   const [known, setKnown] = useState<{ scope: Scope; subject: string; data: PanelData }>();
-  const isLoading = panel.type !== "text" && known?.scope !== scope;
+  const isLoading = (panel.type !== "text" || !!obstacle) && known?.scope !== scope;
   useLayoutEffect(() => {
     if (!isVisible || !isLoading) return;
     const ending = new AbortController();
@@ -75,19 +72,21 @@ export function usePanelData(
 }
 
 /** One failed query fails the panel, because a stack or a join without that query would be wrong. */
-async function execute(plan: Plan, panel: Panel, { ask }: Scope, signal: AbortSignal): Promise<PanelData> {
+async function execute(plan: Plan, panel: Panel, { ask, uid }: Scope, signal: AbortSignal): Promise<PanelData> {
   transform([], panel.transformations, plan.bindings);
-  const send = ({ expr: query, isInstant, grid }: Query) =>
-    isInstant
-      ? enqueue<QueryResult>("query", { query, time: grid.endMs / 1000 }, signal)
-      : enqueue<QueryResult>("query_range", { query, ...gridParameters(grid) }, signal);
+  const send = ({ expr: query, isInstant, grid }: Query) => {
+    const times = isInstant ? { time: grid.endMs / 1000 } : gridParameters(grid);
+    const parameters = { query, ...times, "extra_filters[]": plan.filter };
+    return enqueue<QueryResult>(isInstant ? "query" : "query_range", parameters, signal, { uid, panelId: panel.id });
+  };
   const answers = await Promise.all(plan.queries.map(send));
   const results = plan.queries.map((query, i) => ({ query, series: seriesOf(answers[i]!.value) }));
   const isEmpty = results.every(({ series }) => series.length === 0);
   const warnings = [...plan.warnings, ...answers.flatMap((it) => it.warnings)];
-  const frames = transform(framesOf(results, panel.type === "heatmap"), panel.transformations, plan.bindings, warnings);
+  const isHeatmap = panel.type === "heatmap";
+  const frames = transform(framesOf(results, isHeatmap), panel.transformations, plan.bindings, warnings);
   return {
-    frames,
+    frames: isHeatmap && panel.options?.calculate ? countInBuckets(frames, panel.options.calculation) : frames,
     // The panel is correct without the explanation.
     absence: isEmpty ? await explainAbsence(plan, ask).catch(() => ({})) : undefined,
     warnings: [...new Set(warnings)],

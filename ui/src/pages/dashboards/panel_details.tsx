@@ -12,6 +12,7 @@ import { linkUrl } from "./model/links";
 import type { Plan } from "./model/queries";
 import { list, type Panel, text } from "./model/schema";
 import type { TimeRange } from "./model/time_range";
+import { errorText } from "./panel_messages";
 import type { PanelData } from "./panel_data";
 
 /** Queries with the same step share a graph. */
@@ -58,7 +59,7 @@ export function PanelDetails({ title, placed: { panel, bindings }, data, range, 
       ))}
       {error && (
         <Notice tone="bad" title="Error:">
-          {error.message}
+          {errorText(error)}
         </Notice>
       )}
       {absence?.missing && <Notice tone="info" title={`No samples of ${absence.missing} exist in this time range.`} />}
@@ -72,6 +73,11 @@ export function PanelDetails({ title, placed: { panel, bindings }, data, range, 
           {message}
         </Notice>
       ))}
+      {plan?.filter && (
+        <Notice tone="info" title={`The dashboard limits these queries to ${plan.filter}.`}>
+          The Query page shows them without that filter.
+        </Notice>
+      )}
       {plan?.queries.map(({ refId, expr, isInstant, grid }) => (
         <div class="stack close">
           <small class="muted">

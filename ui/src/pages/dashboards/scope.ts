@@ -20,6 +20,7 @@ const MEASURE_EVERY_MS = 60_000;
 const MEASURE_TIMEOUT_MS = 10_000;
 
 export interface Scope extends PlanContext, VariableContext {
+  uid: string;
   /** From the lookups of the variables. */
   warnings: string[];
 }
@@ -61,7 +62,7 @@ function useScrapeInterval(): () => Promise<number> {
   };
 }
 
-export function useScope(dashboard: Dashboard) {
+export function useScope(dashboard: Dashboard, uid: string) {
   const from = useParameter("from") || dashboard.from;
   const to = useParameter("to") || dashboard.to;
   const zone = useZone();
@@ -78,9 +79,9 @@ export function useScope(dashboard: Dashboard) {
   useLayoutEffect(() => {
     const ending = new AbortController();
     const warnings = new Set<string>();
-    const context = { dashboard, range, ask: cachedAsk(ending.signal, warnings) };
+    const context = { dashboard, range, ask: cachedAsk(ending.signal, warnings, { uid }) };
     void Promise.all([bindVariables(context, choices), scrapeInterval()]).then(([bindings, scrapeMs]) => {
-      if (!ending.signal.aborted) setScope({ ...context, bindings, scrapeMs, warnings: [...warnings] });
+      if (!ending.signal.aborted) setScope({ ...context, uid, bindings, scrapeMs, warnings: [...warnings] });
     });
     return () => ending.abort();
   }, [range]);

@@ -1,5 +1,6 @@
-// The controls above a dashboard: time range, refresh, and the links in its file.
+// The controls above a dashboard: time range, refresh, variables, and the links in its file.
 
+import { useState } from "preact/hooks";
 import { Bounded } from "../../parts/bounded";
 import { CopyLinkButton } from "../../parts/export";
 import { Select } from "../../parts/fields";
@@ -8,6 +9,7 @@ import { TimeControls } from "../../parts/time_controls";
 import type { TimeProps } from "../../parts/time_picker";
 import { setParameters } from "../../shell/address";
 import { formatDuration, parseDuration } from "../../text/duration";
+import { formatTime } from "../../text/time";
 import { REFRESH_INTERVALS } from "../query/panel_state";
 import { useSummaries } from "./list";
 import { SafeLink } from "./markdown";
@@ -17,6 +19,7 @@ import { linkUrl } from "./model/links";
 import { type Link, list, text } from "./model/schema";
 import { relativeStart, type TimeRange } from "./model/time_range";
 import { type Scope, zoomTo } from "./scope";
+import { shownVariables, VariablePickers } from "./variable_pickers";
 
 interface TimeBarProps {
   range: TimeRange;
@@ -24,7 +27,30 @@ interface TimeBarProps {
   refresh: () => void;
 }
 
-export function TimeBar({ range, refreshMs, refresh }: TimeBarProps) {
+/** Stays in view. On a small screen, it is one line that shows the choices and unfolds the controls. */
+export function Controls({ scope, ...time }: TimeBarProps & { scope: Scope | undefined }) {
+  const [isOpen, setOpen] = useState(false);
+  const { to, fromMs, toMs, zone } = time.range;
+  const length = formatDuration(1000 * Math.ceil((toMs - fromMs) / 1000));
+  const values = (scope ? shownVariables(scope) : []).map(({ title, value }) => `${title}: ${value || "None"}`);
+  const summary = [to === "now" ? `Last ${length}` : `${length} until ${formatTime(toMs, zone)}`, ...values];
+  return (
+    <div class="dashboard-controls">
+      <button class="fold" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+        <span class="clipped">{summary.join(" · ")}</span>
+      </button>
+      <TimeBar {...time} />
+      {scope && (
+        <div class="row apart">
+          <VariablePickers scope={scope} />
+          <DashboardLinks scope={scope} />
+        </div>
+      )}
+    </div>
+  );
+}
+
+function TimeBar({ range, refreshMs, refresh }: TimeBarProps) {
   const state = {
     isRange: true,
     rangeMs: 1000 * Math.ceil((range.toMs - range.fromMs) / 1000),
@@ -57,7 +83,7 @@ export function TimeBar({ range, refreshMs, refresh }: TimeBarProps) {
   );
 }
 
-export function DashboardLinks({ scope }: { scope: Scope }) {
+function DashboardLinks({ scope }: { scope: Scope }) {
   return (
     <div class="row">
       {scope.dashboard.links.map((link) => {

@@ -3,35 +3,44 @@
 import { useEffect, useState } from "preact/hooks";
 import { Bounded } from "../../parts/bounded";
 import { TextField } from "../../parts/fields";
+import { Badge } from "../../parts/layout";
 import { Loading } from "../../parts/notice";
 import { isFound } from "../../text/search";
 import { Menu } from "./menu";
 import { ALL, type Binding, type Option, urlValues } from "./model/interpolation";
-import { text } from "./model/schema";
+import { HIDDEN, list, text } from "./model/schema";
 import { loadOptions, refersTo } from "./model/variables";
 import { type Scope, setLists, toggled, useList } from "./scope";
 
-/** Grafana's value of `hide` for a variable without a control. */
-const HIDDEN = 2;
+/** The variables that have a control, with their titles and values. */
+export function shownVariables({ dashboard, bindings }: Scope) {
+  return dashboard.variables
+    .filter(
+      ({ type, hide }) => hide !== HIDDEN && ["query", "custom", "interval", "textbox", "switch"].includes(text(type)),
+    )
+    .map(({ name, label, type }) => {
+      const binding = bindings.get(name)!;
+      const value = binding.isAll ? "All" : binding.selected.map((option) => option.text).join(" + ");
+      return { name, type, binding, title: text(label) || name, value };
+    });
+}
 
 export function VariablePickers({ scope }: { scope: Scope }) {
-  const shown = scope.dashboard.variables.filter(
-    ({ type, hide }) => hide !== HIDDEN && ["query", "custom", "interval", "textbox"].includes(text(type)),
-  );
+  const filters = scope.dashboard.variables.flatMap((it) => list(it.filters));
   return (
     <div class="row">
-      {shown.map(({ name, label, type }) => {
-        const binding = scope.bindings.get(name)!;
-        const title = text(label) || name;
-        const value = binding.isAll ? "All" : binding.selected.map((option) => option.text).join(" + ");
-        return type === "textbox" ? (
+      {shownVariables(scope).map(({ name, type, binding, title, value }) =>
+        type === "textbox" ? (
           <TextField label={title} value={value} size={14} onCommit={(typed) => choose(scope, name, [typed])} />
         ) : (
           <Menu key={name} label={title} text={value || "None"}>
             {(close) => <Options binding={binding} scope={scope} close={close} />}
           </Menu>
-        );
-      })}
+        ),
+      )}
+      {filters.map(({ key, operator, value, values }) => (
+        <Badge tone="plain">{[key, operator, ...list(values ?? [value])].map(text).join(" ")}</Badge>
+      ))}
     </div>
   );
 }

@@ -1,6 +1,19 @@
-// Brings a dashboard file into one form, whether Grafana saved it or exported it for sharing.
+// Brings a dashboard file into one form, whichever version of Grafana saved it or exported it for sharing.
 
-import { type DashboardFile, type DataSource, type Link, list, type Panel, text, type Variable } from "./schema";
+import { convertPanel } from "./convert/panel";
+import { convertRows } from "./convert/rows";
+import { convertSchemaV2, type FileV2, isSchemaV2 } from "./convert/schema_v2";
+import { withSharedQueries } from "./convert/shared_queries";
+import {
+  type DashboardFile,
+  type DataSource,
+  type Link,
+  list,
+  numeric,
+  type Panel,
+  text,
+  type Variable,
+} from "./schema";
 
 export interface Section {
   /** The panels above the first row have none. */
@@ -22,8 +35,9 @@ export interface Dashboard {
 
 export const MIXED = "-- Mixed --";
 
-export function readDashboard(json: DashboardFile): Dashboard {
-  const file = withConstants(json);
+export function readDashboard(json: DashboardFile | FileV2): Dashboard {
+  const filled = withConstants(json);
+  const file = convertRows(isSchemaV2(filled) ? convertSchemaV2(filled) : filled);
   const variables = list(file.templating?.list).filter(({ name }) => typeof name === "string");
   return {
     title: text(file.title) || "Untitled dashboard",
@@ -32,7 +46,7 @@ export function readDashboard(json: DashboardFile): Dashboard {
     refresh: text(file.refresh),
     links: list(file.links),
     variables,
-    sections: withUniqueIds(list(file.rows).length > 0 ? legacySections(file) : sections(file)),
+    sections: withUniqueIds(withSharedQueries(sections(file))),
     plugins: new Map([
       ...list(file.__inputs).map(({ name, pluginId }) => [text(name), text(pluginId)] as const),
       ...variables.filter(({ type }) => type === "datasource").map((it) => [it.name, text(it.query)] as const),
@@ -41,7 +55,7 @@ export function readDashboard(json: DashboardFile): Dashboard {
 }
 
 /** Fills in the constants of an exported file, as Grafana's import does. Also drops `null`, which means "unset". */
-function withConstants(file: DashboardFile): DashboardFile {
+function withConstants<File extends DashboardFile>(file: File): File {
   const constants = list(file.__inputs).filter(({ type }) => type === "constant");
   const fill = (whole: string, name: string) => constants.find((it) => it.name === name)?.value ?? whole;
   return JSON.parse(JSON.stringify(file), (_, value) =>
@@ -58,7 +72,7 @@ function sections(file: DashboardFile): Section[] {
   const ordered = (panels: Panel[] | undefined) =>
     list(panels)
       .filter((panel) => typeof panel === "object" && !panel.repeatPanelId)
-      .map(resolved)
+      .map((panel) => convertPanel(resolved(panel), file.schemaVersion))
       .sort(({ gridPos: a }, { gridPos: b }) => (a?.y ?? 0) - (b?.y ?? 0) || (a?.x ?? 0) - (b?.x ?? 0));
   const found: Section[] = [{ panels: [] }];
   for (const panel of ordered(file.panels)) {
@@ -69,24 +83,10 @@ function sections(file: DashboardFile): Section[] {
   return found.filter(({ row, panels }) => row || panels.length > 0);
 }
 
-/** Before Grafana 5, panels flowed through rows of twelve columns. */
-function legacySections(file: DashboardFile): Section[] {
-  return list(file.rows).map(({ title, collapse, repeat, panels }) => {
-    let end = 0;
-    const placed = list(panels).map((panel) => {
-      const w = 2 * (panel.span ?? 4);
-      const x = end + w > 24 ? 0 : end;
-      end = x + w;
-      return { ...panel, gridPos: { x, w } };
-    });
-    return { row: { title, collapsed: collapse, repeat }, panels: placed };
-  });
-}
-
 /** URLs refer to panels by ID, and generated files omit or repeat IDs. */
 function withUniqueIds(found: Section[]): Section[] {
   const all = found.flatMap(({ row, panels }) => (row ? [row, ...panels] : panels));
-  let last = all.reduce((max, { id }) => Math.max(max, Number(id) || 0), 0);
+  let last = all.reduce((max, { id }) => Math.max(max, numeric(id) ?? 0), 0);
   const seen = new Set<number>();
   for (const panel of all) {
     if (typeof panel.id !== "number" || seen.has(panel.id)) panel.id = ++last;

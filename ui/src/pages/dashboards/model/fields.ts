@@ -4,19 +4,20 @@ import type { Zone } from "../../../text/time";
 import { resolveColour, schemeColour } from "./colours";
 import { displayName, type Field, type Frame, type Value } from "./frames";
 import { type Bindings, interpolate, withValues } from "./interpolation";
+import { matchesField } from "./matchers";
 import { reduce } from "./reducers";
 import {
   type FieldConfig,
   list,
   type Mapping,
   type MappingResult,
+  numeric,
   type Override,
   own,
   type Panel,
   type PanelOptions,
   parsePattern,
   text,
-  Unsupported,
 } from "./schema";
 import { formatUnit } from "./units";
 
@@ -48,6 +49,11 @@ export interface Displayed {
 
 const DEFAULT_THRESHOLDS = { steps: [{ color: "green" }, { value: 80, color: "red" }] };
 
+const PALETTE_PANELS = ["timeseries", "piechart", "barchart"];
+
+/** The properties of an override that leave a panel's numbers as they are. */
+const LOOKS = /^(color|links|actions|thresholds|description|filterable|custom\.(?!transform|stacking).*)$/;
+
 export function styleFrames(
   frames: Frame[],
   panel: Panel,
@@ -59,9 +65,9 @@ export function styleFrames(
   const style = (field: Field, frame: Frame): StyledField => {
     const { config, title } = configure(field, frame, panel, bindings);
     const [lowest, highest] = config.fieldMinMax ? extent([field]) : overall;
-    const max = Number(config.max ?? own({ percent: 100, percentunit: 1 }, text(config.unit)) ?? highest);
+    const max = config.max ?? own({ percent: 100, percentunit: 1 }, text(config.unit)) ?? highest;
     const paletteColour = palette[(field.type === "number" ? position++ : 0) % palette.length]!;
-    return { ...field, title, config, min: Number(config.min ?? lowest), max, paletteColour, zone };
+    return { ...field, title, config, min: config.min ?? lowest, max, paletteColour, zone };
   };
   return frames.map((frame) => ({ ...frame, fields: frame.fields.map((field) => style(field, frame)) }));
 }
@@ -84,47 +90,35 @@ export function withField(bindings: Bindings, { labels = {} }: Field, name: stri
 
 function configure(field: Field, frame: Frame, { type, fieldConfig }: Panel, bindings: Bindings) {
   const config: FieldConfig = {
-    color: { mode: type === "timeseries" ? "palette-classic" : "thresholds" },
+    color: { mode: PALETTE_PANELS.includes(text(type)) ? "palette-classic" : "thresholds" },
     thresholds: DEFAULT_THRESHOLDS,
     ...fieldConfig?.defaults,
     // The default unit must not turn a label such as `200` into `200 B`.
     ...(field.type === "string" && { unit: undefined }),
     ...(field.type === "time" && { unit: "dateTimeAsIso", mappings: [] }),
+    ...field.config,
   };
   const name = displayName(field, frame);
   const title = () => (config.displayName && interpolate(config.displayName, withField(bindings, field, name))) || name;
-  for (const { matcher = {}, properties } of list(fieldConfig?.overrides)) {
-    if (!matches(matcher, field, frame, [name, title()], bindings)) continue;
-    for (const { id, value } of list(properties)) {
+  for (const override of list(fieldConfig?.overrides)) {
+    if (!applies(override, field, frame, title(), bindings)) continue;
+    for (const { id, value } of list(override.properties)) {
       const [key = "", style, part] = text(id).split(".");
       if (key !== "custom" || !style) Object.defineProperty(config, key, { value, enumerable: true, writable: true });
       else config.custom = { ...config.custom, [style]: part ? { [part]: value } : value };
     }
   }
-  return { config, title: title() };
+  const numbers = { min: numeric(config.min), max: numeric(config.max), decimals: numeric(config.decimals) };
+  return { config: { ...config, ...numbers }, title: title() };
 }
 
-function matches(
-  { id, options }: NonNullable<Override["matcher"]>,
-  field: Field,
-  frame: Frame,
-  titles: string[],
-  bindings: Bindings,
-): boolean {
-  const isNamed = (name: string) => name === field.name || titles.includes(name);
-  switch (id) {
-    case "byName":
-      return isNamed(interpolate(options, bindings));
-    case "byNames":
-      return typeof options === "object" && list(options.names).some(isNamed) !== (options.mode === "exclude");
-    case "byRegexp":
-      return titles.some((title) => parsePattern(interpolate(options, bindings, "regex")).test(title));
-    case "byFrameRefID":
-      return parsePattern(text(options)).test(frame.refId ?? "");
-    case "byType":
-      return field.type === options;
-    default:
-      throw new Unsupported(`An override with the matcher "${id}"`);
+function applies({ matcher, properties }: Override, field: Field, frame: Frame, title: string, bindings: Bindings) {
+  try {
+    return matchesField(matcher ?? {}, field, frame, title, bindings);
+  } catch (error) {
+    // An unknown or invalid matcher matters only if the override could change a number.
+    if (list(properties).every(({ id }) => LOOKS.test(text(id)))) return false;
+    throw error;
   }
 }
 
@@ -153,8 +147,6 @@ function applyMapping(mapping: Mapping, value: Value): MappingResult | undefined
       };
       return own<Value[]>(values, mapping.options.match)?.includes(value) ? mapping.options.result : undefined;
     }
-    default:
-      throw new Unsupported("A value mapping from before Grafana 8");
   }
 }
 
@@ -180,12 +172,17 @@ export function shareOf({ min, max }: StyledField, value: number): number {
   return Math.min(1, Math.max(0, (value - min) / (max - min) || 0));
 }
 
+export function usesPalette({ config }: StyledField): boolean {
+  return !/^(fixed|shades|thresholds|continuous)/.test(config.color?.mode ?? "");
+}
+
 export function colourOf(field: StyledField, value: number): string {
-  const { mode = "palette-classic", fixedColor } = field.config.color ?? {};
+  if (usesPalette(field)) return field.paletteColour;
+  const { mode = "", fixedColor } = field.config.color ?? {};
   if (mode === "fixed" || mode === "shades") return resolveColour(fixedColor);
   if (mode.startsWith("continuous")) return schemeColour(mode, shareOf(field, value));
-  if (mode !== "thresholds") return field.paletteColour;
-  return thresholdsOf(field).findLast((step) => step.value <= value)?.colour ?? resolveColour("text");
+  const steps = thresholdsOf(field);
+  return (steps.findLast((step) => step.value <= value) ?? steps[0])?.colour ?? resolveColour("text");
 }
 
 export function display(field: StyledField, value: Value): Displayed {

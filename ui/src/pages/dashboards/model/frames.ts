@@ -4,7 +4,7 @@ import { formatSeries, type Labels } from "../../../text/labels";
 import { heatmapOf } from "../../query/heatmap";
 import { instantsOf, parseValue, type Series } from "../../query/result";
 import type { Query } from "./queries";
-import { own, Unsupported } from "./schema";
+import { type FieldConfig, own, text, Unsupported } from "./schema";
 
 export type Value = number | string | null;
 
@@ -20,6 +20,8 @@ export interface Field {
   stepMs?: number;
   /** For a bucket of a histogram. */
   lowerBound?: number;
+  /** Settings that a transformation has derived from data. They replace the panel's defaults. */
+  config?: FieldConfig;
 }
 
 export interface Frame {
@@ -49,6 +51,33 @@ export function findField(frame: Frame, name: string | undefined): Field | undef
 
 export function rowNumbers({ fields }: Frame): number[] {
   return [...(fields[0]?.values.keys() ?? [])];
+}
+
+export function findTime({ fields }: Frame): Field | undefined {
+  return fields.find(({ type }) => type === "time");
+}
+
+/** The field with only these rows. A row that does not exist is empty. */
+export function pick<Picked extends Field>(field: Picked, rows: number[]): Picked {
+  return { ...field, values: rows.map((row) => field.values[row] ?? null) };
+}
+
+export function pickRows(frame: Frame, rows: number[]): Frame {
+  return { ...frame, fields: frame.fields.map((field) => pick(field, rows)) };
+}
+
+/** A field with the type that its values have. */
+export function fieldOf(name: string, values: Value[]): Field {
+  return { name, type: values.some((value) => typeof value === "string") ? "string" : "number", values };
+}
+
+const collator = new Intl.Collator("en", { numeric: true });
+
+/** Missing values come first. */
+export function compareValues(a: Value = null, b: Value = null): number {
+  if (typeof a === "string" || typeof b === "string") return collator.compare(text(a), text(b));
+  const rank = (value: number | null) => (value === null || Number.isNaN(value) ? -Infinity : value);
+  return rank(a) - rank(b) || 0;
 }
 
 export function groupBy<T, Key>(items: T[], keyOf: (item: T) => Key): Map<Key, T[]> {

@@ -26,7 +26,7 @@ export type Bindings = ReadonlyMap<string, Binding>;
 const REFERENCE = /\$(\w+)|\[\[(\w+)(?::(\w+))?\]\]|\$\{([^:}]+)(?::([^}]+))?\}/g;
 export const STRING_OR_COMMENT = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`|#.*/g;
 
-const escapeRegex = (value: string) => value.replace(/[\\$^*{}[\]+?.()|]/g, "\\$&");
+export const escapeRegex = (value: string) => value.replace(/[\\$^*{}[\]+?.()|]/g, "\\$&");
 const alternatives = (values: string[]) => (values.length > 1 ? `(${values.join("|")})` : (values[0] ?? ""));
 const glob = (values: string[]) => (values.length > 1 ? `{${values}}` : (values[0] ?? ""));
 const quoted = (mark: string) => (values: string[]) =>
@@ -46,6 +46,9 @@ const FORMATS: Record<string, (values: string[]) => string> = {
   "date:iso": ([ms]) => new Date(Number(ms)).toJSON(),
   date: ([ms]) => new Date(Number(ms)).toJSON(),
 };
+
+/** Grafana's remaining formats, which are meant for other data sources. */
+const OTHER_FORMATS = /^(lucene|distributed|html|sqlstring|uriencode|customqueryparam|date)(:|$)/;
 
 /** Adds built-in variables, such as `__range`. */
 export function withValues(bindings: Bindings, values: Iterable<readonly [string, string]>): Bindings {
@@ -84,7 +87,10 @@ function formatted(binding: Binding, format: string): string | undefined {
     return String(new URLSearchParams(urlValues(binding).map((value) => [`var-${variable.name}`, value])));
   }
   if (isAll && variable.allValue) return variable.allValue;
-  return own(FORMATS, format)?.(selected.map(({ value }) => value));
+  if (/^join(:|$)/.test(format)) return selected.map(({ value }) => value).join(format.slice(5) || ",");
+  // Grafana falls back to `glob` for a name that is no format, such as `value`.
+  const write = own(FORMATS, format) ?? (OTHER_FORMATS.test(format) ? undefined : glob);
+  return write?.(selected.map(({ value }) => value));
 }
 
 export function interpolate(template: unknown, bindings: Bindings, defaultFormat = "text"): string {

@@ -2,7 +2,7 @@
 
 import type { Section } from "./dashboard";
 import type { Bindings } from "./interpolation";
-import { type GridPosition, type Panel, text } from "./schema";
+import { type GridPosition, list, type Panel, text } from "./schema";
 
 const COLUMNS = 24;
 const HEIGHT_MAX = 200;
@@ -30,17 +30,20 @@ export interface PlacedSection extends Copy {
 export function layOut(sections: Section[], bindings: Bindings): PlacedSection[] {
   return sections.flatMap(({ row, panels }) => {
     const rowNotes: string[] = [];
-    const rows = copies(row ?? {}, { key: "", bindings }, REPEATS_MAX, rowNotes);
+    const rows = [...list(row?.outerRepeats), row?.repeat].reduce<Copy[]>(
+      (parents, name) => parents.flatMap((it) => copies(name, it, Math.floor(REPEATS_MAX / parents.length), rowNotes)),
+      [{ key: "", bindings }],
+    );
     return rows.map((copy, i) => {
       const notes = i === 0 ? rowNotes : [];
       const countMax = Math.floor(REPEATS_MAX / rows.length);
-      const placed = panels.flatMap((panel) => spread(panel, copies(panel, copy, countMax, notes)));
+      const placed = panels.flatMap((panel) => spread(panel, copies(panel.repeat, copy, countMax, notes)));
       return { ...copy, key: `${row?.id ?? ""}${copy.key}`, row, panels: compacted(placed), notes };
     });
   });
 }
 
-function copies({ repeat }: Panel, parent: Copy, countMax: number, notes: string[]): Copy[] {
+function copies(repeat: string | undefined, parent: Copy, countMax: number, notes: string[]): Copy[] {
   const name = text(repeat);
   const binding = parent.bindings.get(name);
   if (!binding || binding.selected.length === 0) return [parent];

@@ -3,8 +3,9 @@
 import type { PlotLine } from "../../../lazy/plot";
 import type { PlotAxis } from "../../../lazy/plot_axes";
 import { colourOf, type StyledField, type StyledFrame, thresholdsOf } from "./fields";
+import { findTime, pick, rowNumbers } from "./frames";
 import { findReducer } from "./reducers";
-import { text } from "./schema";
+import { list, numeric, text } from "./schema";
 import { formatTicks, isBinaryUnit } from "./units";
 
 export interface Line {
@@ -17,13 +18,16 @@ export interface Line {
 type Aligned = (number | null | undefined)[];
 
 export function linesOf(frames: StyledFrame[]): Line[] {
-  return frames.flatMap(({ fields }) => {
-    const timesMs = fields.find(({ type }) => type === "time")?.values.map(Number);
-    if (!timesMs) throw new Error("The result has no time field.");
+  return frames.flatMap((frame) => {
+    const times = findTime(frame)?.values.map(Number);
+    if (!times) throw new Error("The result has no time field.");
+    const rows = rowNumbers(frame).sort((a, b) => times[a]! - times[b]!);
+    const timesMs = rows.map((row) => times[row]!);
     if (new Set(timesMs).size < timesMs.length)
       throw new Error('The result has several rows for one time. Use the format "Time series".');
-    return fields
+    return frame.fields
       .filter(({ type }) => type === "number")
+      .map((field) => pick(field, rows))
       .map((field) => {
         const value = findReducer(field.config.color?.seriesBy ?? "lastNotNull")?.reduce(field.values);
         return { field, timesMs, colour: colourOf(field, Number(value)) };
@@ -37,15 +41,19 @@ export function align(lines: Line[]): { timesMs: number[]; values: Aligned[] } {
   const samples = lines.map(({ field, timesMs }) => {
     const { values, stepMs = Infinity, config } = field;
     const span = config.custom?.spanNulls;
-    const gapMs = span === true ? Infinity : Math.max(stepMs, Number(span) || 0);
+    const spanMs = span === true ? Infinity : Number(span) || 0;
+    const rows = [...timesMs.keys()].filter((row) => Number.isFinite(values[row]));
     const byTime = new Map<number, number | null>();
-    for (const [i, ms] of timesMs.entries()) {
-      if (Number.isFinite(values[i])) byTime.set(ms, Number(values[i]));
-      else if (span !== true) byTime.set(ms, null);
-      if (timesMs[i + 1]! - ms > gapMs) byTime.set(ms + stepMs, null);
+    for (const [i, row] of rows.entries()) {
+      const ms = timesMs[row]!;
+      const distanceMs = timesMs[rows[i + 1]!]! - ms;
+      byTime.set(ms, Number(values[row]));
+      if (!(distanceMs > spanMs)) continue;
+      if (rows[i + 1] !== row + 1) byTime.set(timesMs[row + 1]!, null);
+      else if (distanceMs > Math.max(stepMs, Number(config.custom?.insertNulls) || 0)) byTime.set(ms + stepMs, null);
     }
     byTime.forEach((_, ms) => all.add(ms));
-    return { byTime, lastMs: timesMs.at(-1) ?? 0 };
+    return { byTime, lastMs: timesMs[rows.at(-1)!] ?? 0 };
   });
   const timesMs = [...all].sort((a, b) => a - b);
   const values = samples.map(({ byTime, lastMs }) => {
@@ -112,22 +120,17 @@ export function plotLines(lines: Line[], aligned: Aligned[]): { lines: PlotLine[
 }
 
 function styleOf({ field, colour }: Line): Omit<PlotLine, "values"> {
-  const {
-    drawStyle,
-    lineInterpolation,
-    lineWidth = 1,
-    lineStyle,
-    fillOpacity = 0,
-    showPoints,
-  } = field.config.custom ?? {};
+  const { drawStyle, lineInterpolation, lineStyle, showPoints, ...custom } = field.config.custom ?? {};
+  const lineWidth = numeric(custom.lineWidth) ?? 1;
+  const dash = list(lineStyle?.dash ?? [10, 10]).map((it) => numeric(it) ?? 10);
   return {
     colour,
     shape: (["bars", "points", "stepBefore", "stepAfter"] as const).find(
       (it) => it === drawStyle || it === lineInterpolation,
     ),
     width: lineWidth && lineWidth + 0.25,
-    dash: lineStyle?.fill === "dash" ? (lineStyle.dash ?? [10, 10]) : lineStyle?.fill === "dot" ? [2, 4] : undefined,
-    fillOpacity: fillOpacity / 100,
+    dash: lineStyle?.fill === "dash" ? dash : lineStyle?.fill === "dot" ? [2, 4] : undefined,
+    fillOpacity: Math.min(1, (numeric(custom.fillOpacity) ?? 0) / 100),
     hasPoints: drawStyle === "points" || showPoints === "always",
   };
 }
@@ -137,7 +140,7 @@ function axisOf(field: StyledField, position: number): PlotAxis {
   const { axisPlacement = "auto", stacking, axisSoftMin, axisSoftMax } = custom;
   const isPercent = stacking?.mode === "percent";
   const unit = isPercent ? "percentunit" : field.config.unit;
-  const mode = custom.thresholdsStyle?.mode ?? "off";
+  const mode = text(custom.thresholdsStyle?.mode) || "off";
   const steps = thresholdsOf(field).map((step, i, all) => ({
     ...step,
     areaTo: mode.includes("area") ? (all[i + 1]?.value ?? Infinity) : undefined,

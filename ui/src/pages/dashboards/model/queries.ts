@@ -3,6 +3,7 @@
 import { parseDuration } from "../../../text/duration";
 import { expandIntervals, intervalVariables, rateIntervalMs } from "../../../text/intervals";
 import type { Grid } from "../../query/panel_state";
+import { adHocSelector } from "./ad_hoc";
 import { type Dashboard, foreignSource, MIXED } from "./dashboard";
 import { type Bindings, expandQuery, interpolate, withRange, withValues } from "./interpolation";
 import { list, type Panel, type Target, text, Unsupported } from "./schema";
@@ -26,6 +27,8 @@ export interface Query {
 
 export interface Plan {
   queries: Query[];
+  /** A selector that every series in the queries must match. Can be empty. */
+  filter: string;
   range: TimeRange;
   /** Describes the range if it differs from the dashboard's. */
   rangeLabel: string;
@@ -86,7 +89,8 @@ export function planQueries(panel: Panel, context: PlanContext, widthPixels: num
     const kinds = !target.instant ? [false] : target.range ? [false, true] : [true];
     return kinds.map((isInstant) => ({ ...query, isInstant, grid: gridOf(range, stepMs, isInstant) }));
   });
-  return { queries, range, rangeLabel, bindings, warnings };
+  const filter = adHocSelector(context.dashboard);
+  return { queries, filter, range, rangeLabel: panel.hideTimeOverride ? "" : rangeLabel, bindings, warnings };
 }
 
 /** Both ends are rounded down to a multiple of the step, so that a refresh does not move the points. */
@@ -98,8 +102,6 @@ function gridOf({ fromMs, toMs, zone }: TimeRange, stepMs: number, isInstant: bo
 }
 
 function prometheusTargets(panel: Panel, dashboard: Dashboard, warnings: string[]): Target[] {
-  const filter = dashboard.variables.find((it) => it.type === "groupby" || list(it.filters).length > 0);
-  if (filter) throw new Unsupported(`The ad hoc variable $${filter.name}`);
   const panelSource = foreignSource(panel.datasource, dashboard);
   if (panelSource && panelSource !== MIXED) throw new Unsupported(`The data source "${panelSource}"`);
 

@@ -39,6 +39,23 @@ const PROVIDERS: [metrics: RegExp, name: string, always: string][] = [
   [/^project_ai_/, "a job that scrapes the application", "project_ai_requests_total"],
 ];
 
+/** The metric that shows whether a bundled dashboard has data, by the start of its UID. The first match counts. */
+const BUNDLED_NEEDS = Object.entries({
+  "cluster-": "varve_http_requests_total",
+  "perf-": "varve_http_requests_total",
+  "sys-kubernetes": "kube_pod_info",
+  "sys-": "node_cpu_seconds_total",
+  "app-": "project_ai_requests_total",
+  "biz-": "project_ai_requests_total",
+});
+
+export const BUNDLED_METRICS = [...new Set(BUNDLED_NEEDS.map(([, metric]) => metric))];
+
+export function hasBundledData(uid: string, existingMetrics: string[]): boolean {
+  const [, metric] = BUNDLED_NEEDS.find(([start]) => uid.startsWith(start)) ?? [];
+  return !metric || existingMetrics.includes(metric);
+}
+
 const KEYWORDS = /^(and|or|unless|bool|offset|atan2|group_left|group_right|anchored|smoothed|inf|nan)$/i;
 
 /** The named metrics of an expression. This only feeds a hint, which does not justify loading a parser. */
@@ -81,7 +98,8 @@ export async function explainAbsence(plan: Plan, ask: Ask): Promise<Absence> {
   if (selectors.length === 0) return {};
   const names = await existing(selectors);
   const selector = selectors.find(({ metric }) => !names.includes(metric));
-  if (!selector) return explainSteps(plan, ask);
+  // A filter is the more likely reason, and the lookups here do not apply it.
+  if (!selector) return plan.filter ? {} : explainSteps(plan, ask);
 
   const { metric, job } = selector;
   const missing = formatSelector(selector);

@@ -22,6 +22,9 @@ export interface Target {
   hide?: boolean;
   interval?: string;
   intervalFactor?: number;
+  /** Only for the data source `-- Dashboard --`: the panel whose result is reused. */
+  panelId?: number;
+  withTransforms?: boolean;
 }
 
 export interface MappingResult {
@@ -43,6 +46,7 @@ export interface FieldStyle {
   fillOpacity?: number;
   showPoints?: string;
   spanNulls?: boolean | number;
+  insertNulls?: boolean | number;
   stacking?: { mode?: string; group?: string };
   transform?: string;
   thresholdsStyle?: { mode?: string };
@@ -67,6 +71,7 @@ export interface FieldConfig {
   max?: number;
   fieldMinMax?: boolean;
   noValue?: string;
+  nullValueMode?: string;
   color?: { mode?: string; fixedColor?: string; seriesBy?: string };
   thresholds?: { mode?: string; steps?: { value?: number; color?: string }[] };
   mappings?: Mapping[];
@@ -74,16 +79,30 @@ export interface FieldConfig {
   custom?: FieldStyle;
 }
 
+export interface Matcher {
+  id?: string;
+  options?:
+    | string
+    | { mode?: string; names?: string[]; pattern?: string; reducer?: string; op?: string; value?: number | string };
+}
+
 export interface Override {
-  matcher?: { id?: string; options?: string | { mode?: string; names?: string[] } };
+  matcher?: Matcher;
   properties?: { id: string; value?: unknown }[];
 }
 
 export interface Transformation {
   id: string;
   disabled?: boolean;
-  filter?: unknown;
+  /** Limits the transformation to some frames. */
+  filter?: Matcher;
   options?: object;
+}
+
+export interface BucketOptions {
+  mode?: string;
+  value?: string | number;
+  scale?: { type?: string; log?: number };
 }
 
 export interface PanelOptions {
@@ -94,6 +113,8 @@ export interface PanelOptions {
     calcs?: string[];
     sortBy?: string;
     sortDesc?: boolean;
+    /** Only for pie charts. */
+    values?: string[];
   };
   tooltip?: { mode?: string; sort?: string };
   reduceOptions?: { calcs?: string[]; fields?: string; values?: boolean; limit?: number };
@@ -102,9 +123,16 @@ export interface PanelOptions {
   textMode?: string;
   orientation?: string;
   showThresholdMarkers?: boolean;
-  sortBy?: { displayName?: string; desc?: boolean }[];
+  /** Old tables name a column by its position. */
+  sortBy?: { displayName?: string; position?: number; desc?: boolean }[];
   footer?: { show?: boolean };
   calculate?: boolean;
+  calculation?: { xBuckets?: BucketOptions; yBuckets?: BucketOptions };
+  pieType?: string;
+  displayLabels?: string[];
+  sort?: string;
+  stacking?: string;
+  xField?: string;
   yAxis?: { unit?: string };
   cellValues?: { unit?: string };
   content?: string;
@@ -134,6 +162,7 @@ export interface Panel {
   maxDataPoints?: number;
   timeFrom?: string;
   timeShift?: string;
+  hideTimeOverride?: boolean;
   repeat?: string;
   repeatDirection?: string;
   maxPerRow?: number;
@@ -143,9 +172,21 @@ export interface Panel {
   /** Only for rows. */
   collapsed?: boolean;
   panels?: Panel[];
-  /** Only for old text panels. */
-  content?: string;
-  mode?: string;
+  hideHeader?: boolean;
+  /** The variables by which the rows and tabs around this row repeat. */
+  outerRepeats?: string[];
+  /** Set on loading: the reason why the panel cannot be drawn. */
+  obstacle?: Error;
+}
+
+/** The value of `hide` for a variable without a control. */
+export const HIDDEN = 2;
+
+export interface AdHocFilter {
+  key?: string;
+  operator?: string;
+  value?: string;
+  values?: string[];
 }
 
 export interface Variable {
@@ -164,17 +205,34 @@ export interface Variable {
   auto?: boolean;
   auto_count?: number;
   auto_min?: string;
-  filters?: unknown[];
+  filters?: AdHocFilter[];
+  baseFilters?: AdHocFilter[];
+  options?: { text?: string; value?: string }[];
+  staticOptions?: { text?: string; value?: string }[];
+  staticOptionsOrder?: string;
+  valuesFormat?: string;
+}
+
+/** The layout before Grafana 5. Panels are sized in twelfths of the width, and in pixels. */
+export interface LegacyRow {
+  title?: string;
+  showTitle?: boolean;
+  collapse?: boolean;
+  height?: string | number;
+  repeat?: string;
+  /** Marks a copy of a repeated row. */
+  repeatRowId?: number;
+  panels?: (Panel & { span?: number; height?: string | number })[];
 }
 
 export interface DashboardFile {
   title?: string;
+  schemaVersion?: number;
   time?: { from?: string; to?: string };
   refresh?: string | boolean;
   links?: Link[];
   panels?: Panel[];
-  /** The layout before Grafana 5. */
-  rows?: { title?: string; collapse?: boolean; repeat?: string; panels?: (Panel & { span?: number })[] }[];
+  rows?: LegacyRow[];
   templating?: { list?: Variable[] };
   __inputs?: { name?: string; type?: string; pluginId?: string; value?: string }[];
   __elements?: Record<string, { uid?: string; model?: Panel }>;
@@ -187,6 +245,10 @@ export class Unsupported extends Error {
   }
 }
 
+export function requireMode(transformation: string, mode: string, ...supported: string[]): void {
+  if (!supported.includes(mode)) throw new Unsupported(`The mode "${mode}" of the transformation "${transformation}"`);
+}
+
 /** The elements of a list in a file; none if the file has another type there. */
 export function list<T>(value: T[] | undefined): T[] {
   return Array.isArray(value) ? value.filter((element) => element != null) : [];
@@ -195,6 +257,12 @@ export function list<T>(value: T[] | undefined): T[] {
 /** A text in a file; empty if the file has another type there. */
 export function text(value: unknown): string {
   return typeof value === "string" || typeof value === "number" ? String(value) : "";
+}
+
+/** A number in a file, which old versions saved as text. Returns nothing for any other value. */
+export function numeric(value: unknown): number | undefined {
+  const number = text(value).trim() === "" ? NaN : Number(value);
+  return Number.isFinite(number) ? number : undefined;
 }
 
 /** Looks up a name from a file or a label, which may be `constructor`. */

@@ -15,7 +15,7 @@ import {
   referencedNames,
   withRange,
 } from "./interpolation";
-import { parsePattern, text, Unsupported, type Variable } from "./schema";
+import { list, parsePattern, text, Unsupported, type Variable } from "./schema";
 import { roundInterval, type TimeRange } from "./time_range";
 
 export const AUTO = "$__auto";
@@ -58,12 +58,23 @@ function failed(variable: Variable): (cause: Error) => Binding {
   };
 }
 
-function queryOf({ query }: Variable): string {
+export function queryOf({ query }: Variable): string {
   return text(typeof query === "object" ? query.query : query);
 }
 
 export function refersTo(variable: Variable, name: string): boolean {
   return referencedNames(`${queryOf(variable)} ${text(variable.regex)}`).includes(name);
+}
+
+/** The variables whose query has no result, without those that are empty because they depend on another one. */
+export function emptyVariables(bindings: Bindings): Variable[] {
+  const empty = [...bindings.values()]
+    .filter(
+      ({ variable, options, selected, error }) =>
+        variable.type === "query" && !error && options?.length === 0 && selected.length === 0,
+    )
+    .map(({ variable }) => variable);
+  return empty.filter((variable) => !empty.some((other) => other !== variable && refersTo(variable, other.name)));
 }
 
 const plain = (value: string): Option => ({ text: value, value });
@@ -77,7 +88,7 @@ async function bind(
   const { type, name, includeAll, multi } = variable;
   const wanted = [...new Set(chosen.length > 0 ? chosen : [variable.current?.value ?? []].flat().map(text))];
   if (type === "datasource") return { variable, selected: [plain("Varve")] };
-  if (type === "adhoc") return { variable, selected: [] };
+  if (type === "adhoc" || type === "groupby") return { variable, selected: [] };
   if (type === "constant") return { variable, selected: [plain(queryOf(variable))] };
   if (type === "textbox") return { variable, selected: [plain(wanted[0] ?? queryOf(variable))] };
 
@@ -112,7 +123,11 @@ export async function loadOptions(variable: Variable, bindings: Bindings, contex
   const query = queryOf(variable);
   switch (variable.type) {
     case "custom":
-      return listedOptions(interpolate(query, bindings, "csv"));
+      if (variable.valuesFormat === "json") return savedOptions(JSON.parse(interpolate(query, bindings, "csv")));
+      // Generated files can have options without the text that lists them.
+      return query ? listedOptions(interpolate(query, bindings, "csv")) : savedOptions(variable.options);
+    case "switch":
+      return savedOptions(variable.options);
     case "interval":
       return [...(variable.auto ? [{ text: "auto", value: AUTO }] : []), ...listedOptions(query)];
     case "query": {
@@ -121,17 +136,31 @@ export async function loadOptions(variable: Variable, bindings: Bindings, contex
       const { fromMs, toMs } = context.range;
       const intervals = intervalVariables({ stepMs: DEFAULT_SCRAPE_INTERVAL_MS, rangeMs: toMs - fromMs });
       const values = await queryValues(expandQuery(query, bindings, intervals).trim(), context);
-      return sorted(extracted(values, interpolate(variable.regex, bindings, "regex")), variable.sort);
+      return withStaticOptions(extracted(values, interpolate(variable.regex, bindings, "regex")), variable);
     }
     default:
       throw new Unsupported(`The type "${variable.type}"`);
   }
 }
 
+function savedOptions(options: Variable["options"]): Option[] {
+  return list(options)
+    .filter(({ value }) => value !== ALL)
+    .map((it) => ({ text: text(it.text ?? it.value), value: text(it.value) }));
+}
+
+function withStaticOptions(found: Option[], { staticOptions, staticOptionsOrder, sort }: Variable): Option[] {
+  const fixed = savedOptions(staticOptions);
+  const others = sorted(found, sort).filter(({ value }) => !fixed.some((it) => it.value === value));
+  if (staticOptionsOrder === "sorted") return sorted([...fixed, ...others], sort);
+  return staticOptionsOrder === "after" ? [...others, ...fixed] : [...fixed, ...others];
+}
+
 /** Reads `a, Text : value, with\, comma`. */
 function listedOptions(query: string): Option[] {
   return (query.match(/(?:\\,|[^,])+/g) ?? []).map((part) => {
-    const entry = part.replaceAll("\\,", ",").trim();
+    // The value of `None :  ` is a space, so the entry must be split before it is trimmed.
+    const entry = part.replaceAll("\\,", ",");
     const [, label = entry, value = entry] = /^(.+)\s:\s(.+)$/.exec(entry) ?? [];
     return { text: label.trim(), value: value.trim() };
   });

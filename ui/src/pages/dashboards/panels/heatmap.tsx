@@ -26,7 +26,7 @@ export function Heatmap({ frames, options, plan: { range, queries } }: Visualiza
       lines,
       markers: [],
       rowBounds: [...rows.keys(), rows.length],
-      cellSeconds: queries[0]!.grid.stepMs / 1000,
+      cellSeconds: (rows[0]?.field.stepMs ?? queries[0]!.grid.stepMs) / 1000,
       axes: [{ format: (ticks) => ticks.map((tick) => names[tick - 1] ?? "") }],
     };
     return {

@@ -10,22 +10,29 @@ import { formatTime } from "../../../text/time";
 import { readable } from "../model/colours";
 import type { StyledFrame } from "../model/fields";
 import type { Plan } from "../model/queries";
-import type { PanelOptions } from "../model/schema";
+import type { Panel, PanelOptions } from "../model/schema";
 import { formatSorting, parseSorting } from "../model/sorting";
 import type { TimeRange } from "../model/time_range";
 import { zoomTo } from "../scope";
 
 export interface VisualizationProps {
   frames: StyledFrame[];
+  panel: Panel;
   options: PanelOptions;
   plan: Plan;
   panelKey: string;
 }
 
 /** Can take the focus, so that the keyboard can scroll it. */
-export function Scrolling(props: { label: string; class?: string; children: ComponentChildren }) {
+export function Scrolling(props: { label: string; class?: string; title?: string; children: ComponentChildren }) {
   return (
-    <div class={`panel-scroll ${props.class ?? ""}`} role="group" aria-label={props.label} tabIndex={0}>
+    <div
+      class={`panel-scroll ${props.class ?? ""}`}
+      role="group"
+      aria-label={props.label}
+      title={props.title}
+      tabIndex={0}
+    >
       {props.children}
     </div>
   );
@@ -41,6 +48,15 @@ export function SortedTable<Row>({
   const sorting = parseSorting(useParameter(parameter), table.columns) ?? saved;
   const setSorting = (chosen: Sorting) => setParameters({ [parameter]: formatSorting(chosen) }, "replace");
   return <Table {...table} sortingState={[sorting, setSorting]} />;
+}
+
+export function SeriesName({ title, colour }: { title: string; colour: string }) {
+  return (
+    <>
+      <span class="swatch" style={{ background: colour }} />
+      <span class="clipped">{title}</span>
+    </>
+  );
 }
 
 export function textStyle(colour: string) {

@@ -47,7 +47,7 @@ export function Stat(props: VisualizationProps) {
           <div
             class="stat"
             style={isFilled ? backgroundStyle(reading.colour) : undefined}
-            title={`${reading.title}: ${reading.value ?? ""}`}
+            title={reading.value === null ? reading.title : `${reading.title}: ${reading.value}`}
           >
             {(textMode === "value_and_name" || (textMode === "auto" && isNamed)) && <Name {...reading} />}
             <strong class={textMode === "none" ? "reading unseen" : "reading"} style={style}>

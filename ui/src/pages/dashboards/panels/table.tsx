@@ -25,7 +25,8 @@ export function TablePanel({ frames, options, plan, panelKey }: VisualizationPro
       return field.type === "string" ? text(value) : value == null || Number.isNaN(value) ? -Infinity : value;
     },
   }));
-  const { displayName: title, desc: isDescending } = list(options.sortBy)[0] ?? {};
+  const { displayName, position, desc: isDescending } = list(options.sortBy)[0] ?? {};
+  const title = displayName ?? frame.fields[position ?? -1]?.title;
   return (
     <div class="panel-table">
       <SortedTable
@@ -83,8 +84,8 @@ function Cell(props: CellProps) {
 function cellUrl({ field, frame, row, plan }: CellProps, shown: string): string | undefined {
   const link = list(field.config.links)[0];
   if (!link) return undefined;
-  const cells = frame.fields.flatMap(({ name, title, values }) =>
-    [name, title].map((it) => [`__data.fields.${it}`, text(values[row])] as const),
+  const cells = frame.fields.flatMap(({ name, title, values }, position) =>
+    [position, name, title].map((it) => [`__data.fields.${it}`, text(values[row])] as const),
   );
   const value = Object.entries({ "__value.raw": text(field.values[row]), "__value.text": shown });
   return linkUrl(link, {

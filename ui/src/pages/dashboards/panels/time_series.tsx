@@ -5,18 +5,19 @@ import { useBounded } from "../../../parts/bounded";
 import type { Column } from "../../../parts/table";
 import { counted } from "../../../text/number";
 import { display } from "../model/fields";
+import { legendValue, withGaps } from "../model/gaps";
 import { align, carried, type Line, linesOf, plotLines } from "../model/lines";
 import { findReducer } from "../model/reducers";
-import { list, type PanelOptions, Unsupported } from "../model/schema";
+import { list, type PanelOptions, text, Unsupported } from "../model/schema";
 import { setLists, toggled, useList } from "../scope";
-import { Plot, SortedTable, type VisualizationProps } from "./parts";
+import { Plot, SeriesName, SortedTable, type VisualizationProps } from "./parts";
 
 const LINES_PORTION = 200;
 const STACKED_LINES_MAX = 2000;
 const TOOLTIP_LINES_MAX = 20;
 
 export function TimeSeries({ frames, options, plan, panelKey }: VisualizationProps) {
-  const all = useMemo(() => linesOf(frames), [frames]);
+  const all = useMemo(() => linesOf(frames).map((line) => withGaps(line, plan.range)), [frames]);
   const [portion, more] = useBounded(all, LINES_PORTION, "series");
   // A part of a stack would have the wrong total.
   const isStacked = all.some(({ field }) => /normal|percent/.test(field.config.custom?.stacking?.mode ?? ""));
@@ -83,20 +84,11 @@ function TooltipRows({ lines, values, nearest, mode, sort }: TooltipProps) {
     <>
       {shown.map((i) => (
         <p class={i === nearest ? "nearest" : ""}>
-          <LineName line={lines[i]!} />
+          <SeriesName title={lines[i]!.field.title} colour={lines[i]!.colour} />
           <span class="number">{display(lines[i]!.field, values[i]!).text}</span>
         </p>
       ))}
       {shown.length < listed.length && <span class="muted">and {listed.length - shown.length} more</span>}
-    </>
-  );
-}
-
-function LineName({ line: { field, colour } }: { line: Line }) {
-  return (
-    <>
-      <span class="swatch" style={{ background: colour }} />
-      <span class="clipped">{field.title}</span>
     </>
   );
 }
@@ -109,15 +101,16 @@ interface LegendProps {
   onChoose: (event: MouseEvent, title: string) => void;
 }
 
-function calculationColumn(id: string): Column<Line> {
+function calculationColumn(id: string, _: number, { length }: string[]): Column<Line> {
   const reducer = findReducer(id);
-  if (!reducer) return { title: id, kind: "number", cell: () => "not supported" };
-  const { title, reduce, unit } = reducer;
+  if (!reducer) return { title: text(id), kind: "number", cell: () => "not supported" };
+  const { title, unit } = reducer;
+  const valueOf = (line: Line) => legendValue(line, reducer, length);
   return {
     title,
     kind: "number",
-    cell: ({ field }) => display(unit ? { ...field, config: { unit } } : field, reduce(field.values)).text || "–",
-    order: ({ field }) => reduce(field.values) ?? -Infinity,
+    cell: (line) => display(unit ? { ...line.field, config: { unit } } : line.field, valueOf(line)).text || "–",
+    order: (line) => valueOf(line) ?? -Infinity,
   };
 }
 
@@ -130,7 +123,7 @@ function Legend({ lines, drawn, options, panelKey, onChoose }: LegendProps) {
       title={line.field.title}
       onClick={(event) => onChoose(event, line.field.title)}
     >
-      <LineName line={line} />
+      <SeriesName title={line.field.title} colour={line.colour} />
       {beside.map(({ title, cell }) => (
         <span class="muted">
           {title}: {cell(line)}
