@@ -51,6 +51,7 @@ test("tables are filtered, converted and reshaped", () => {
     ["filterByValue", { filters, match: "all" }, "Time,code,pod,Value 0,200,a,5"],
     ["filterByValue", { filters, match: "any", type: "exclude" }, "Time,code,pod,Value"],
     ["filterByValue", { filters: [where("code", "regex", { value: "^5" })] }, "Time,code,pod,Value 0,500,a,1"],
+    ["partitionByValues", { fields: ["pod"] }, "Time,code,a 0,200,5 0,500,1 Time,code,b 0,200,7"],
     ["limit", { limitField: "-1" }, "Time,code,pod,Value 0,200,b,7"],
     ["groupBy", { fields }, "pod,code (uniqueValues) a,200, 500 b,200"],
     ["calculateField", { ...share, replaceFields: true }, `percent(Value) ${5 / 13} ${1 / 13} ${7 / 13}`],
@@ -88,6 +89,7 @@ test("a legend sees the steps at which a series has no sample", () => {
   const ended = [null, 6, null, 9];
   for (const [values, config, expected] of [
     [[1, 2, 3, 4, 5], { noValue: "0" }, [1, 5, 5, 1, 3]],
+    [[null, 2, 3, 4, 5], { noValue: "0" }, [2, 5, 5, 2, 3.5]],
     [ended, {}, [null, null, 9, 6, 7.5]],
     [ended, { noValue: "N/A" }, [null, null, 9, 6, 7.5]],
     [ended, { noValue: "0" }, [0, 0, 0, 0, 3]],

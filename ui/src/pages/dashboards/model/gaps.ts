@@ -14,7 +14,7 @@ export function withGaps(line: Line, { fromMs, toMs }: Pick<TimeRange, "fromMs" 
   const timesMs: number[] = [];
   const values: Value[] = [];
   const fill = (startMs: number, endMs: number) => {
-    for (let ms = startMs; ms < endMs; ms += stepMs) {
+    for (let ms = Math.max(startMs, fromMs - stepMs); ms < Math.min(endMs, toMs); ms += stepMs) {
       timesMs.push(ms);
       values.push(gap);
     }
@@ -27,7 +27,9 @@ export function withGaps(line: Line, { fromMs, toMs }: Pick<TimeRange, "fromMs" 
     values.push(Number.isFinite(value) ? value : null);
     fill(ms + stepMs, line.timesMs[row + 1] ?? toMs);
   }
-  return { ...line, timesMs, field: { ...field, values } };
+  // Grafana does not count the step at the start of the range as a gap if it is the only one.
+  const skipped = Number(timesMs.length === line.timesMs.length + 1 && timesMs[0] !== firstMs);
+  return { ...line, timesMs: timesMs.slice(skipped), field: { ...field, values: values.slice(skipped) } };
 }
 
 /**

@@ -9,7 +9,7 @@ import { calculateField } from "./transform/calculate";
 import { convertFieldType, filterFieldsByName, organize, renameByRegex } from "./transform/columns";
 import { configFromData, rowsToFields } from "./transform/config";
 import { concatenate, joinByField, merge } from "./transform/join";
-import { labelsToFields, prepareTimeSeries, seriesToRows, transpose } from "./transform/reshape";
+import { labelsToFields, partitionByValues, prepareTimeSeries, seriesToRows, transpose } from "./transform/reshape";
 import { filterByValue, limit, sortBy } from "./transform/rows";
 
 /** Each function declares the type of its own options. */
@@ -28,6 +28,7 @@ const TRANSFORMATIONS: Record<string, (frames: Frame[], options: never, warnings
   limit,
   merge,
   organize,
+  partitionByValues,
   prepareTimeSeries,
   reduce: reduceFrames,
   renameByRegex,

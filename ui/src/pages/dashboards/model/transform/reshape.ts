@@ -1,8 +1,18 @@
 // The transformations that move names and labels between series, columns and rows.
 
 import { formatSeries } from "../../../../text/labels";
-import { displayName, type Field, fieldOf, findTime, type Frame, groupBy, pick, rowNumbers } from "../frames";
-import { own, requireMode, text, Unsupported } from "../schema";
+import {
+  displayName,
+  type Field,
+  fieldOf,
+  findField,
+  findTime,
+  type Frame,
+  groupBy,
+  pickRows,
+  rowNumbers,
+} from "../frames";
+import { list, own, requireMode, text, Unsupported } from "../schema";
 import { joinByField, merge } from "./join";
 import { sortBy } from "./rows";
 
@@ -80,24 +90,42 @@ export function prepareTimeSeries(frames: Frame[], { format = "wide" }, warnings
   return sortBy(long, { sort: [{ field: "Time" }] });
 }
 
-/** A frame for each number field and each combination of the texts in a row, which become its labels. */
+/** A frame for each combination of the values in `keys`, which become the labels of its number fields. */
+function partition(frame: Frame, keys: Field[], kept: Field[]): Frame[] {
+  if (keys.length === 0) return [frame];
+  const groups = groupBy(rowNumbers(frame), (row) => JSON.stringify(keys.map(({ values }) => values[row])));
+  return [...groups.values()].map((rows) => {
+    const labels = Object.fromEntries(keys.map(({ name, values }) => [name, text(values[rows[0]!])]));
+    const ending = keys.length === 1 ? Object.values(labels)[0] : formatSeries(labels);
+    const labelled = (field: Field): Field => {
+      const name = displayName(field, frame);
+      return field.type === "number"
+        ? { ...field, labels, alias: name === "Value" ? ending : `${name} ${ending}` }
+        : field;
+    };
+    return pickRows({ ...frame, fields: kept.map(labelled) }, rows);
+  });
+}
+
+export function partitionByValues(frames: Frame[], options: { fields?: string[]; keepFields?: boolean }): Frame[] {
+  return frames.flatMap((frame) => {
+    const keys = list(options.fields).flatMap((name) => findField(frame, name) ?? []);
+    return partition(
+      frame,
+      keys,
+      frame.fields.filter((field) => options.keepFields || !keys.includes(field)),
+    );
+  });
+}
+
+/** A frame for each number field and each combination of the texts in a row. */
 function splitIntoSeries(frame: Frame): Frame[] {
   const time = findTime(frame);
   if (!time) return [];
   const texts = frame.fields.filter(({ type }) => type === "string");
-  const groups = groupBy(rowNumbers(frame), (row) => JSON.stringify(texts.map(({ values }) => values[row])));
-  const seriesOf = (field: Field, rows: number[]): Field => {
-    if (texts.length === 0) return pick(field, rows);
-    const labels = Object.fromEntries(texts.map(({ name, values }) => [name, text(values[rows[0]!])]));
-    const name = displayName(field, frame);
-    const ending = texts.length === 1 ? Object.values(labels)[0] : formatSeries(labels);
-    return { ...pick(field, rows), labels, alias: name === "Value" ? ending : `${name} ${ending}` };
-  };
   return frame.fields
     .filter(({ type }) => type === "number")
-    .flatMap((field) =>
-      [...groups.values()].map((rows) => ({ ...frame, fields: [pick(time, rows), seriesOf(field, rows)] })),
-    );
+    .flatMap((field) => partition({ ...frame, fields: [time, field] }, texts, [time, field]));
 }
 
 /** The first field gives the new columns their names, unless it has numbers. */
