@@ -11,7 +11,14 @@ import { explainAbsence, selectorsOf } from "../../src/pages/dashboards/model/re
 import type { DashboardFile, Panel, Variable } from "../../src/pages/dashboards/model/schema";
 import { formatSorting, parseSorting } from "../../src/pages/dashboards/model/sorting";
 import { panelRange, resolveRange, roundInterval } from "../../src/pages/dashboards/model/time_range";
-import { type Ask, bindVariables, emptyVariables, extracted, sorted } from "../../src/pages/dashboards/model/variables";
+import {
+  type Ask,
+  bindVariables,
+  emptyVariables,
+  extracted,
+  independent,
+  sorted,
+} from "../../src/pages/dashboards/model/variables";
 import { formatDuration } from "../../src/text/duration";
 import { formatTime } from "../../src/text/time";
 
@@ -161,7 +168,7 @@ test("variables can refer to later ones and to inputs, and a cycle fails its que
   assert.throws(() => interpolateQuery("$v", cyclic), /Variable \$v: .* cycle/);
 });
 
-test("a variable without values is reported, but not those that depend on it", async () => {
+test("variables without values are found, and among them the one that the others depend on", async () => {
   const query = (name: string, text: string, rest = {}) => ({ name, type: "query", query: text, ...rest });
   const list = [
     query("job", "label_values(job)", { includeAll: true }),
@@ -170,7 +177,8 @@ test("a variable without values is reported, but not those that depend on it", a
   ];
   const context = { dashboard: readDashboard({ templating: { list } }), range: rangeOf("now-1h") };
   const bindings = await bindVariables({ ...context, ask: async () => [] as never }, new URLSearchParams());
-  assert.deepEqual(emptyVariables(bindings), [list[0]]);
+  assert.deepEqual(emptyVariables(bindings), list.slice(0, 2));
+  assert.deepEqual(independent(emptyVariables(bindings)), [list[0]]);
 });
 
 test("a regular expression filters and extracts options", () => {
@@ -198,6 +206,14 @@ test("repeated panels wrap and push the others down", async () => {
     panels.map(({ key, x, y, w, bindings }) => [key, x, y, w, interpolate("$v", bindings)].join(" ")),
     ["1-a 0 0 12 a", "1-b 12 0 12 b", "1-c 0 4 12 c", "2 12 4 12 All"],
   );
+});
+
+test("a panel without a size is small among others, and only a heading can be one line high", () => {
+  const sizes = (...panels: Panel[]) =>
+    layOut(readDashboard({ panels }).sections, new Map())[0]!.panels.map(({ w, h }) => `${w}x${h}`);
+  const gridPos = { w: 2, h: 1 };
+  assert.deepEqual(sizes({}), ["12x8"]);
+  assert.deepEqual(sizes({}, { type: "text", gridPos }, { type: "stat", gridPos }), ["6x3", "2x1", "2x2"]);
 });
 
 test("a panel repeats at most 100 times, also in a repeated row", async () => {

@@ -11,7 +11,7 @@ import { readDashboard } from "./model/dashboard";
 import { interpolate } from "./model/interpolation";
 import { layOut, type PlacedSection } from "./model/layout";
 import { type DashboardFile, HIDDEN, text } from "./model/schema";
-import { emptyVariables, queryOf } from "./model/variables";
+import { emptyVariables, independent, queryOf } from "./model/variables";
 import { PanelView, type ReportNeed } from "./panel";
 import { type Scope, setLists, toggled, useList, useScope } from "./scope";
 import { Controls } from "./toolbar";
@@ -86,7 +86,7 @@ function Sections({ scope }: { scope: Scope }) {
 
 /** A hidden variable is often optional, such as `$cluster`. The empty panels that use it name it. */
 function EmptyVariables({ scope: { bindings } }: { scope: Scope }) {
-  const shown = emptyVariables(bindings).filter(({ hide }) => hide !== HIDDEN);
+  const shown = independent(emptyVariables(bindings).filter(({ hide }) => hide !== HIDDEN));
   if (shown.length === 0) return null;
   const names = new Intl.ListFormat("en").format(shown.map(({ name }) => `$${name}`));
   return (

@@ -53,7 +53,7 @@ export function PanelView({ placed, scope, onNeed }: { placed: PlacedPanel; scop
   return (
     <div
       ref={element}
-      class={`dashboard-panel${isSmall ? " small" : ""}${isOutdated ? " outdated" : ""}`}
+      class={`dashboard-panel${isSmall ? " small" : h === 1 ? " flat" : ""}${isOutdated ? " outdated" : ""}`}
       role="group"
       aria-label={title || "Panel"}
       aria-busy={isBusy}

@@ -12,7 +12,7 @@ import { referencedNames } from "./model/interpolation";
 import type { PlacedPanel } from "./model/layout";
 import type { Plan } from "./model/queries";
 import type { Absence } from "./model/requirements";
-import { list, text } from "./model/schema";
+import { HIDDEN, list, text } from "./model/schema";
 import { emptyVariables, queryOf } from "./model/variables";
 import { Scrolling } from "./panels/parts";
 import { Stat } from "./panels/readings";
@@ -67,7 +67,7 @@ function reasonsOf({ placed: { panel, bindings }, absence: { missing, longStepMs
   const used = list(panel.targets).flatMap(({ expr }) => referencedNames(text(expr)));
   const variables = emptyVariables(bindings).filter(({ name }) => used.includes(name));
   return [
-    ...variables.map((it) => `$${it.name} has no values from ${queryOf(it)}`),
+    ...variables.map((it) => `$${it.name} has no values${it.hide === HIDDEN ? ` from ${queryOf(it)}` : ""}`),
     ...(longStepMs ? [`A step of ${formatDuration(longStepMs)} can skip short series. Try a shorter range.`] : []),
   ];
 }

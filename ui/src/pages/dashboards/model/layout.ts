@@ -29,6 +29,8 @@ export interface PlacedSection extends Copy {
 
 export function layOut(sections: Section[], bindings: Bindings): PlacedSection[] {
   return sections.flatMap(({ row, panels }) => {
+    // Grafana gives a panel without a size a small one. If no panel has a size, that would be unreadable.
+    const size = panels.some(({ gridPos }) => gridPos?.w) ? { w: 6, h: 3 } : { w: 12, h: 8 };
     const rowNotes: string[] = [];
     const rows = [...list(row?.outerRepeats), row?.repeat].reduce<Copy[]>(
       (parents, name) => parents.flatMap((it) => copies(name, it, Math.floor(REPEATS_MAX / parents.length), rowNotes)),
@@ -37,7 +39,7 @@ export function layOut(sections: Section[], bindings: Bindings): PlacedSection[]
     return rows.map((copy, i) => {
       const notes = i === 0 ? rowNotes : [];
       const countMax = Math.floor(REPEATS_MAX / rows.length);
-      const placed = panels.flatMap((panel) => spread(panel, copies(panel.repeat, copy, countMax, notes)));
+      const placed = panels.flatMap((panel) => spread(panel, size, copies(panel.repeat, copy, countMax, notes)));
       return { ...copy, key: `${row?.id ?? ""}${copy.key}`, row, panels: compacted(placed), notes };
     });
   });
@@ -57,12 +59,17 @@ function copies(repeat: string | undefined, parent: Copy, countMax: number, note
   }));
 }
 
+/** Authors put text panels without content above other panels, for the title alone. */
+function isHeading({ type, options }: Panel): boolean {
+  return type === "text" && text(options?.content).trim() === "";
+}
+
 /** Horizontal copies share the full width, whatever the width of the original. */
-function spread(panel: Panel, all: Copy[]): PlacedPanel[] {
+function spread(panel: Panel, usual: { w: number; h: number }, all: Copy[]): PlacedPanel[] {
   const clamp = (value: number, min: number, max: number) => Math.min(max, Math.max(min, Math.round(value) || 0));
-  const w = clamp(panel.gridPos?.w ?? 12, 1, COLUMNS);
+  const w = clamp(panel.gridPos?.w ?? usual.w, 1, COLUMNS);
   const x = clamp(panel.gridPos?.x ?? 0, 0, COLUMNS - w);
-  const h = clamp(panel.gridPos?.h ?? 8, 2, HEIGHT_MAX);
+  const h = clamp(panel.gridPos?.h ?? usual.h, isHeading(panel) ? 1 : 2, HEIGHT_MAX);
   const perRow = Math.min(all.length, clamp(panel.maxPerRow || 4, 1, COLUMNS));
   const edge = (column: number) => Math.round((column * COLUMNS) / perRow);
   return all.map(({ key, bindings }, i) => {

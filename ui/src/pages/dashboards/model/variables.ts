@@ -66,15 +66,19 @@ export function refersTo(variable: Variable, name: string): boolean {
   return referencedNames(`${queryOf(variable)} ${text(variable.regex)}`).includes(name);
 }
 
-/** The variables whose query has no result, without those that are empty because they depend on another one. */
+/** The variables whose query has no result. */
 export function emptyVariables(bindings: Bindings): Variable[] {
-  const empty = [...bindings.values()]
+  return [...bindings.values()]
     .filter(
       ({ variable, options, selected, error }) =>
         variable.type === "query" && !error && options?.length === 0 && selected.length === 0,
     )
     .map(({ variable }) => variable);
-  return empty.filter((variable) => !empty.some((other) => other !== variable && refersTo(variable, other.name)));
+}
+
+/** Leaves out the variables that depend on another one in the list. */
+export function independent(variables: Variable[]): Variable[] {
+  return variables.filter((it) => !variables.some((other) => other !== it && refersTo(it, other.name)));
 }
 
 const plain = (value: string): Option => ({ text: value, value });

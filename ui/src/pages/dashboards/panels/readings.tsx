@@ -5,6 +5,7 @@ import { useMemo } from "preact/hooks";
 import { useBounded } from "../../../parts/bounded";
 import { type Reading, readingsOf, shareOf, thresholdsOf } from "../model/fields";
 import { reduce } from "../model/reducers";
+import { own, text } from "../model/schema";
 import type { TimeRange } from "../model/time_range";
 import { backgroundStyle, Scrolling, textStyle, type VisualizationProps } from "./parts";
 
@@ -34,11 +35,14 @@ function Name({ title }: Reading) {
   );
 }
 
+/** Grafana's orientation is that of each value, not that of their list. */
+const STAT_LAYOUTS = { horizontal: "stacked", vertical: "abreast" };
+
 export function Stat(props: VisualizationProps) {
   const { colorMode = "value", graphMode = "area", textMode = "auto", orientation } = props.options;
   const isFilled = colorMode.startsWith("background");
   return (
-    <Readings {...props} layout={orientation === "horizontal" ? "readings stacked" : "readings"}>
+    <Readings {...props} layout={`readings ${own(STAT_LAYOUTS, text(orientation)) ?? ""}`}>
       {(reading, isNamed) => {
         const shown = textMode === "name" ? reading.title : reading.text;
         const [, number = shown, unit] = /^(-?[\d.]+)( \D+|%)$/.exec(shown) ?? [];
@@ -50,7 +54,7 @@ export function Stat(props: VisualizationProps) {
             title={reading.value === null ? reading.title : `${reading.title}: ${reading.value}`}
           >
             {(textMode === "value_and_name" || (textMode === "auto" && isNamed)) && <Name {...reading} />}
-            <strong class={textMode === "none" ? "reading unseen" : "reading"} style={style}>
+            <strong class={textMode === "none" ? "reading unseen" : unit ? "reading" : "reading words"} style={style}>
               {number}
               {unit && <small>{unit}</small>}
             </strong>

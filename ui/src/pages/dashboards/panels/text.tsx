@@ -8,6 +8,7 @@ import { Scrolling } from "./parts";
 
 export function TextPanel({ options, bindings }: { options: PanelOptions; bindings: Bindings }) {
   const { content, mode = "markdown" } = options;
+  if (text(content).trim() === "") return null;
   const paragraphs = () =>
     wordsOf(text(content))
       .split(/\n\s*\n/)
