@@ -40,9 +40,10 @@ const STAT_LAYOUTS = { horizontal: "stacked", vertical: "abreast" };
 
 export function Stat(props: VisualizationProps) {
   const { colorMode = "value", graphMode = "area", textMode = "auto", orientation } = props.options;
+  const hasOneLine = (props.panel.gridPos?.h ?? Infinity) <= 3;
   const isFilled = colorMode.startsWith("background");
   return (
-    <Readings {...props} layout={`readings ${own(STAT_LAYOUTS, text(orientation)) ?? ""}`}>
+    <Readings {...props} layout={`readings ${own(STAT_LAYOUTS, text(orientation)) ?? (hasOneLine ? "abreast" : "")}`}>
       {(reading, isNamed) => {
         const shown = textMode === "name" ? reading.title : reading.text;
         const [, number = shown, unit] = /^(-?[\d.]+)( \D+|%)$/.exec(shown) ?? [];
