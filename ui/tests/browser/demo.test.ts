@@ -46,6 +46,13 @@ before(async () => {
   await eventually(() => demo.ask("api/v2/silences", { method: "POST", headers, body }));
 });
 
+test("the memory of the demo's one process counts once", () =>
+  eventually(async () => {
+    const count = async (expr: string) => (await demo.ask(`api/v1/query?query=${expr}`)).result.length;
+    assert.equal(await count('process_start_time_seconds{job="varve"}'), 3);
+    assert.equal(await count('process_resident_memory_bytes{job="varve"}'), 1);
+  }));
+
 test("dashboard files predict the usage that their queries record, and savings equal PromQL's counts", () =>
   assertDashboardUsage(demo));
 

@@ -34,7 +34,7 @@ export function Vitals() {
     return (
       <p class="muted">
         The <a href="dashboards">dashboards</a> show ingestion rate, memory, disk and latency once{" "}
-        <a href="docs/operations/dashboards.md#empty-panels" target="_blank">
+        <a href="docs/operations/web.md#empty-panels" target="_blank">
           a job named varve scrapes the nodes
         </a>
         .

@@ -61,7 +61,7 @@ function Sections({ scope }: { scope: Scope }) {
           title={`This dashboard needs ${new Intl.ListFormat("en").format(new Set(needs.toSorted()))}.`}
         >
           No such samples exist in this time range. See <a href="targets">Targets</a> and{" "}
-          <a href="docs/operations/dashboards.md#empty-panels" target="_blank">
+          <a href="docs/operations/web.md#empty-panels" target="_blank">
             how to add them
           </a>
           .

@@ -64,7 +64,7 @@ export function DashboardList() {
     <>
       <div class="row apart">
         <Search label="Search dashboards" />
-        <a href="docs/operations/dashboards.md#add-your-own" target="_blank">
+        <a href="docs/operations/web.md#add-your-own" target="_blank">
           Add your Grafana dashboards
         </a>
       </div>

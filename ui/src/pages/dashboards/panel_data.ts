@@ -2,6 +2,7 @@
 
 import type { RefObject } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
+import { annotationText } from "../../text/annotations";
 import { gridParameters } from "../query/panel_state";
 import { type QueryResult, seriesOf } from "../query/result";
 import { countInBuckets } from "./model/buckets";
@@ -89,7 +90,7 @@ async function execute(plan: Plan, panel: Panel, { ask, uid }: Scope, signal: Ab
     frames: isHeatmap && panel.options?.calculate ? countInBuckets(frames, panel.options.calculation) : frames,
     // The panel is correct without the explanation.
     absence: isEmpty ? await explainAbsence(plan, ask).catch(() => ({})) : undefined,
-    warnings: [...new Set(warnings)],
-    infos: [...new Set(answers.flatMap(({ infos }) => infos))],
+    warnings: [...new Set(warnings.map(annotationText))],
+    infos: [...new Set(answers.flatMap(({ infos }) => infos.map(annotationText)))],
   };
 }
