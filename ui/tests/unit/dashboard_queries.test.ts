@@ -321,3 +321,12 @@ test("an empty panel names a step that is long enough to skip a series", async (
   assert.deepEqual(await absenceOf(["ended"], "now-1h"), {});
   assert.deepEqual(await absenceOf(["other"], "now-30d"), { missing: "other" });
 });
+
+test("base filters limit only the suggestions of Grafana, unless they have an origin", () => {
+  const baseFilters = [
+    { key: "job", operator: "=", value: "a" },
+    { key: "zone", operator: "=", value: "b", origin: "dashboard" },
+  ];
+  const list = [{ name: "f", type: "adhoc", baseFilters }];
+  assert.equal(plan({}, "now-1h", { templating: { list } }).filter, '{zone="b"}');
+});

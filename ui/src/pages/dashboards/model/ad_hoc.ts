@@ -13,7 +13,9 @@ export function adHocSelector(dashboard: Dashboard): string {
     .filter(({ datasource }) => !foreignSource(datasource, dashboard))
     .flatMap((variable) => {
       if (variable.type === "groupby" && variable.current?.value?.length) throw unsupported(variable);
-      return [...list(variable.baseFilters), ...list(variable.filters)].map((it) => matcherOf(it, variable));
+      // The other base filters limit only the labels that Grafana suggests.
+      const inherited = list(variable.baseFilters).filter(({ origin }) => origin);
+      return [...inherited, ...list(variable.filters)].map((it) => matcherOf(it, variable));
     });
   return matchers.length > 0 ? `{${matchers.join(", ")}}` : "";
 }

@@ -187,6 +187,7 @@ export interface AdHocFilter {
   operator?: string;
   value?: string;
   values?: string[];
+  origin?: string;
 }
 
 export interface Variable {
