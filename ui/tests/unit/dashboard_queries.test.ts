@@ -330,3 +330,13 @@ test("base filters limit only the suggestions of Grafana, unless they have an or
   const list = [{ name: "f", type: "adhoc", baseFilters }];
   assert.equal(plan({}, "now-1h", { templating: { list } }).filter, '{zone="b"}');
 });
+
+test("an ad hoc variable of schema v2 filters only its own data source", () => {
+  const filtering = (group: string) => ({
+    kind: "AdhocVariable",
+    group,
+    spec: { name: group, filters: [{ key: "source", operator: "=", value: group }] },
+  });
+  const file = { title: "Filtered", elements: {}, variables: ["loki", "prometheus"].map(filtering) };
+  assert.equal(plan({}, "now-1h", file).filter, '{source="prometheus"}');
+});

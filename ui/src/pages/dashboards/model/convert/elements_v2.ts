@@ -97,7 +97,7 @@ export function convertElement({ spec = {} }: Kind<PanelV2>): Panel {
   };
 }
 
-export function convertVariable({ kind, spec }: Kind<VariableV2>): Variable[] {
+export function convertVariable({ kind, group, datasource, spec }: Kind<VariableV2>): Variable[] {
   if (typeof spec?.name !== "string") return [];
   const { hide, sort, query, current, pluginId, enabledValue = "true", disabledValue = "false", ...rest } = spec;
   const request = typeof query === "object" ? query : undefined;
@@ -112,7 +112,8 @@ export function convertVariable({ kind, spec }: Kind<VariableV2>): Variable[] {
       hide: hide === "hideVariable" ? HIDDEN : 0,
       sort: SORT_ORDERS.indexOf(text(sort)) + 1,
       query: text(pluginId ?? request?.spec?.query ?? request?.spec?.__legacyStringValue ?? query),
-      datasource: sourceOf(request, spec.datasource),
+      // An ad hoc variable has no query, and names its data source itself.
+      datasource: sourceOf(request ?? { group, datasource }, spec.datasource),
       current: typeof current === "string" ? { value: current } : current,
       ...(kind === "SwitchVariable" && { options: switchOptions }),
     },
