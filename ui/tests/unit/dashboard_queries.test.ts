@@ -340,3 +340,10 @@ test("an ad hoc variable of schema v2 filters only its own data source", () => {
   const file = { title: "Filtered", elements: {}, variables: ["loki", "prometheus"].map(filtering) };
   assert.equal(plan({}, "now-1h", file).filter, '{source="prometheus"}');
 });
+
+test("a pie chart or a calculated heatmap needs all of its queries", () => {
+  const targets = [{ expr: "up" }, { datasource: { type: "loki" }, expr: "{a='b'}" }];
+  for (const panel of [{ type: "piechart" }, { type: "heatmap", options: { calculate: true } }]) {
+    assert.throws(() => plan({ ...panel, targets }), /"loki"/);
+  }
+});

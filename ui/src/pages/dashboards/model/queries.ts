@@ -113,6 +113,8 @@ function prometheusTargets(panel: Panel, dashboard: Dashboard, warnings: string[
   const visible = withRefIds(list(panel.targets)).filter(({ hide }) => !hide);
   const targets = visible.filter((target) => !sourceOf(target) && text(target.expr).trim() !== "");
   const areCombined =
+    panel.type === "piechart" ||
+    (panel.type === "heatmap" && panel.options?.calculate) ||
     list(panel.transformations).length > 0 ||
     /normal|percent/.test(text(panel.fieldConfig?.defaults?.custom?.stacking?.mode));
   for (const target of visible.filter(sourceOf)) {
