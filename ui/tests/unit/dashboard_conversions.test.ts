@@ -218,3 +218,14 @@ test("HTML is reduced to its words, and Markdown's code and placeholders stay", 
   assert.equal(wordsOf(html).replace(/\s+/g, " ").trim(), "CPU 1 <b>A&#99999999;");
   assert.equal(withoutHtml("<b>Run</b> `<b>` for <pod> if a < b"), "Run `<b>` for <pod> if a < b");
 });
+
+test("a row of schema v2 repeats for a variable with a custom value for All", async () => {
+  const spec = { name: "queue", query: "mail,jobs", includeAll: true, allValue: ".*" };
+  const layout = { spec: { items: [{ spec: { element: { name: "a" } } }] } };
+  const file = {
+    elements: { a: element("A", "stat", {}) },
+    variables: [{ kind: "CustomVariable", spec }],
+    layout: { spec: { rows: [{ spec: { layout, repeat: { value: "queue" } } }] } },
+  };
+  assert.deepEqual(await placed(file), ["|A|0|24|mail|", "|A|0|24|jobs|"]);
+});

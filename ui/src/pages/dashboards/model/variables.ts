@@ -98,7 +98,7 @@ async function bind(
 
   const wantsAll = includeAll && (wanted.length === 0 || wanted.includes(ALL) || wanted[0] === "All");
   const isRepeated = context.dashboard.sections.some(({ row, panels }) =>
-    [row, ...panels].some((it) => it?.repeat === name),
+    [row, ...panels].some((it) => it?.repeat === name || list(it?.outerRepeats).includes(name)),
   );
   // Label lookups over a long range would delay every panel.
   if (wantsAll && variable.allValue && !isRepeated) return { variable, selected: [], isAll: true };
