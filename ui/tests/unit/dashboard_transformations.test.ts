@@ -131,3 +131,19 @@ test("a heatmap counts samples in buckets of time and value", () => {
   assert.deepEqual(counted({ scale: { type: "log", log: 10 } }), ["Time,10,100", "1000,3,0", "3000,0,2"]);
   assert.throws(() => counted({ value: 1e-9 }), /more than 500000 cells/);
 });
+
+test("a later transformation can select a combined frame by the name that Grafana gives it", () => {
+  const cases: [id: string, refId: string, expected: string][] = [
+    ["joinByField", "joinByField-A-B", "Time,a,b 0,1,"],
+    ["seriesToColumns", "joinByField-A-B", "Time,a,b 0,1,"],
+    ["merge", "merge-A-B", "Time,Value 0,1"],
+    ["reduce", "/^(?:reduce-A-B)$/", "Field,Max a,3"],
+    ["seriesToRows", "seriesToRows-A-B", "Time,Metric,Value 1000,a,3"],
+  ];
+  for (const [id, refId, expected] of cases) {
+    const first = { id: "limit", options: { limitField: 1 }, filter: { id: "byRefId", options: refId } };
+    assert.equal(table(SERIES, { id }, first).join(" "), expected, id);
+  }
+  const second = { id: "filterByRefId", options: { include: "transpose-B" } };
+  assert.deepEqual(table(SERIES, { id: "transpose" }, second), ["Field,1000", "b,10"]);
+});

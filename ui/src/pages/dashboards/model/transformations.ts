@@ -61,9 +61,12 @@ export function transform(
     // An inner join with an empty result is empty.
     const operands = apply === joinByField && chosen.length > 0 ? [...chosen, ...empty.filter(isChosen)] : chosen;
     const results = apply(operands, JSON.parse(JSON.stringify(options), withVariables) as never, warnings);
+    // Later filters and overrides refer to a combined frame by a name such as `merge-A-B`.
+    const refId = [apply === joinByField ? "joinByField" : id, ...operands.map((it) => it.refId)].join("-");
+    const named = results.filter(isFilled).map((frame) => ({ refId, ...frame }));
     // The results take the place of the first frame that was transformed.
     const others = frames.filter((frame) => !isChosen(frame));
-    return others.toSpliced(Math.max(0, frames.findIndex(isChosen)), 0, ...results.filter(isFilled));
+    return others.toSpliced(Math.max(0, frames.findIndex(isChosen)), 0, ...named);
   }, input.filter(isFilled));
 }
 

@@ -151,6 +151,6 @@ export function transpose(frames: Frame[], options: { firstFieldName?: string; r
       options.firstFieldName || "Field",
       sources.map((field) => displayName(field, frame)),
     );
-    return { ...frame, fields: [names, ...columns] };
+    return { refId: `transpose-${frame.refId}`, fields: [names, ...columns] };
   });
 }
