@@ -147,3 +147,7 @@ test("a later transformation can select a combined frame by the name that Grafan
   const second = { id: "filterByRefId", options: { include: "transpose-B" } };
   assert.deepEqual(table(SERIES, { id: "transpose" }, second), ["Field,1000", "b,10"]);
 });
+
+test("a transformation of annotations leaves the series as they are", () => {
+  assert.deepEqual(table(SERIES, { id: "reduce", topic: "annotations" }), table(SERIES));
+});

@@ -94,6 +94,8 @@ export interface Override {
 export interface Transformation {
   id: string;
   disabled?: boolean;
+  /** Grafana can also transform annotations, which the viewer does not show. */
+  topic?: string;
   /** Limits the transformation to some frames. */
   filter?: Matcher;
   options?: object;

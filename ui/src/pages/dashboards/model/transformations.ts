@@ -51,8 +51,8 @@ export function transform(
     typeof value === "string" ? interpolate(value, bindings, "glob") : value;
   const isFilled = ({ fields }: Frame) => fields.length > 0;
   const empty = input.filter((frame) => !isFilled(frame));
-  return list(transformations).reduce((frames, { id, disabled, filter, options = {} }) => {
-    if (disabled) return frames;
+  return list(transformations).reduce((frames, { id, disabled, topic = "series", filter, options = {} }) => {
+    if (disabled || topic !== "series") return frames;
     const apply = own(TRANSFORMATIONS, id);
     if (!apply) throw new Unsupported(`The transformation "${id}"`);
     if (filter && filter.id !== "byRefId") throw new Unsupported(`The filter of the transformation "${id}"`);
