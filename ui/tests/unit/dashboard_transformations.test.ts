@@ -151,3 +151,17 @@ test("a later transformation can select a combined frame by the name that Grafan
 test("a transformation of annotations leaves the series as they are", () => {
   assert.deepEqual(table(SERIES, { id: "reduce", topic: "annotations" }), table(SERIES));
 });
+
+test("the date format of a conversion is applied, unless only the look depends on it", () => {
+  const builds = [result({ format: "table" }, { "day=02/03/2026": [1_700_000_000] })];
+  const convert = (targetField: string, destinationType: string, dateFormat: string) => ({
+    id: "convertFieldType",
+    options: { conversions: [{ targetField, destinationType, dateFormat }] },
+  });
+  assert.equal(table(builds, convert("Value", "time", "X"))[1], "0,02/03/2026,1700000000000");
+  assert.throws(() => table(builds, convert("day", "time", "DD/MM/YYYY")), /date format "DD\/MM\/YYYY"/);
+  const months = convert("Time", "string", "YYYY-MM");
+  const byMonth = { id: "groupBy", options: { fields: { Time: { operation: "groupby" } } } };
+  assert.deepEqual(table(builds, months), table(builds));
+  assert.throws(() => table(builds, months, byMonth), /date format "YYYY-MM"/);
+});

@@ -20,6 +20,8 @@ export interface Field {
   stepMs?: number;
   /** For a bucket of a histogram. */
   lowerBound?: number;
+  /** For times that Grafana would have turned into texts of this format. */
+  dateFormat?: string;
   /** Settings that a transformation has derived from data. They replace the panel's defaults. */
   config?: FieldConfig;
 }

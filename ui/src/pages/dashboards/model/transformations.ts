@@ -40,6 +40,9 @@ const TRANSFORMATIONS: Record<string, (frames: Frame[], options: never, warnings
   transpose,
 };
 
+/** These compare cells. The texts of two times can be equal, such as their months, although the times differ. */
+const COMPARING = /^(group|join|seriesToColumns|merge|partition|filterByValue)/;
+
 /** Without frames, this only checks that the transformations are supported. Adds to `warnings`. */
 export function transform(
   input: Frame[],
@@ -58,6 +61,9 @@ export function transform(
     if (filter && filter.id !== "byRefId") throw new Unsupported(`The filter of the transformation "${id}"`);
     const isChosen = (frame: Frame) => !filter?.options || matchesRefId(text(filter.options), frame);
     const chosen = frames.filter(isChosen);
+    const dateFormat =
+      COMPARING.test(id) && chosen.flatMap(({ fields }) => fields).find((it) => it.dateFormat)?.dateFormat;
+    if (dateFormat) throw new Unsupported(`The date format "${dateFormat}" before the transformation "${id}"`);
     // An inner join with an empty result is empty.
     const operands = apply === joinByField && chosen.length > 0 ? [...chosen, ...empty.filter(isChosen)] : chosen;
     const results = apply(operands, JSON.parse(JSON.stringify(options), withVariables) as never, warnings);

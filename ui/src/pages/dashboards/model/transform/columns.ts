@@ -1,7 +1,7 @@
 // The transformations that select, order, rename and convert fields.
 
 import { displayName, type Field, type Frame, hasName, type Value } from "../frames";
-import { list, numeric, own, parsePattern, requireMode, text } from "../schema";
+import { list, numeric, own, parsePattern, requireMode, text, Unsupported } from "../schema";
 
 interface NameFilter {
   names?: string[];
@@ -63,17 +63,29 @@ const CONVERSIONS: Record<Field["type"], (value: string | number) => Value> = {
   string: String,
 };
 
-export function convertFieldType(
-  frames: Frame[],
-  { conversions }: { conversions?: { targetField?: string; destinationType?: Field["type"] }[] },
-): Frame[] {
+interface Conversion {
+  targetField?: string;
+  destinationType?: Field["type"];
+  dateFormat?: string;
+}
+
+/** Unix times, and dates that start with the year, which `Date.parse` cannot mistake for another day. */
+const READABLE_DATE_FORMATS = /^([xX]?$|YYYY-MM-DD)/;
+
+export function convertFieldType(frames: Frame[], { conversions }: { conversions?: Conversion[] }): Frame[] {
   const convert = (field: Field, frame: Frame): Field => {
-    const type = list(conversions).findLast((it) => hasName(field, frame, it.targetField))?.destinationType;
+    const { destinationType: type, dateFormat = "" } =
+      list(conversions).findLast((it) => hasName(field, frame, it.targetField)) ?? {};
     if (!type) return field;
     requireMode("convertFieldType", type, ...Object.keys(CONVERSIONS));
     // A time would become a number of milliseconds, where Grafana writes a date.
-    if (field.type === "time" && type === "string") return field;
-    return { ...field, type, values: field.values.map((value) => (value === null ? null : CONVERSIONS[type](value))) };
+    if (field.type === "time" && type === "string") return { ...field, dateFormat };
+    if (field.type === "string" && type === "time" && !READABLE_DATE_FORMATS.test(dateFormat)) {
+      throw new Unsupported(`The date format "${dateFormat}"`);
+    }
+    const values = field.values.map((value) => (value === null ? null : CONVERSIONS[type](value)));
+    const areSeconds = field.type !== "time" && type === "time" && dateFormat === "X";
+    return { ...field, type, values: areSeconds ? values.map((it) => it && 1000 * Number(it)) : values };
   };
   return frames.map((frame) => ({ ...frame, fields: frame.fields.map((field) => convert(field, frame)) }));
 }
