@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countInBuckets } from "../../src/pages/dashboards/model/buckets";
 import { readingsOf } from "../../src/pages/dashboards/model/fields";
-import { framesOf } from "../../src/pages/dashboards/model/frames";
+import { displayName, framesOf } from "../../src/pages/dashboards/model/frames";
 import { legendValue, withGaps } from "../../src/pages/dashboards/model/gaps";
 import { align, linesOf } from "../../src/pages/dashboards/model/lines";
 import { requireReducer } from "../../src/pages/dashboards/model/reducers";
@@ -164,4 +164,18 @@ test("the date format of a conversion is applied, unless only the look depends o
   const byMonth = { id: "groupBy", options: { fields: { Time: { operation: "groupby" } } } };
   assert.deepEqual(table(builds, months), table(builds));
   assert.throws(() => table(builds, months, byMonth), /date format "YYYY-MM"/);
+});
+
+test("naming the fields of a wide frame takes linear time", () => {
+  let reads = 0;
+  const fields = Array.from({ length: 1000 }, (_, i) => ({
+    get name() {
+      reads += 1;
+      return `pod ${i}`;
+    },
+    type: "number" as const,
+    values: [i],
+  }));
+  assert.equal(fields.map((field) => displayName(field, { fields })).at(-1), "pod 999");
+  assert(reads < 10 * fields.length, `${reads} reads`);
 });

@@ -36,10 +36,15 @@ export interface Result {
   series: Series[];
 }
 
+/** A transformation can make a field of each series, so a search for each name would take quadratic time. */
+const fieldsByName = new WeakMap<Field[], Map<string, Field[]>>();
+
 /** Fields with the same name are numbered, as in `Time 1` and `Time 2` after a join. */
 export function displayName(field: Field, { fields }: Frame): string {
   if (field.alias) return field.alias;
-  const namesakes = fields.filter(({ name }) => name === field.name);
+  const byName = fieldsByName.get(fields) ?? groupBy(fields, ({ name }) => name);
+  fieldsByName.set(fields, byName);
+  const namesakes = byName.get(field.name) ?? [];
   return namesakes.length > 1 ? `${field.name} ${namesakes.indexOf(field) + 1}` : field.name;
 }
 
