@@ -48,8 +48,9 @@ function drawing(rows: Line[], stepMs: number, palette: string[]) {
 
 export function States({ frames, options: { legend }, plan: { range, queries } }: VisualizationProps) {
   const palette = useColours();
-  const all = useMemo(() => linesOf(frames).map((line) => withGaps(line, range)), [frames]);
-  const [rows, more] = useBounded(all, ROWS_PORTION, "series");
+  const all = useMemo(() => linesOf(frames), [frames]);
+  const [portion, more] = useBounded(all, ROWS_PORTION, "series");
+  const rows = useMemo(() => portion.map((line) => withGaps(line, range)), [portion]);
   const stepMs = Math.max(...queries.map(({ grid }) => grid.stepMs));
   const { timesMs, content, colours } = useMemo(() => drawing(rows, stepMs, palette), [rows]);
   if (rows.length === 0) return <p class="panel-message no-data">No field has numbers.</p>;

@@ -17,13 +17,15 @@ const STACKED_LINES_MAX = 2000;
 const TOOLTIP_LINES_MAX = 20;
 
 export function TimeSeries({ frames, options, plan, panelKey }: VisualizationProps) {
-  const all = useMemo(() => linesOf(frames).map((line) => withGaps(line, plan.range)), [frames]);
+  const all = useMemo(() => linesOf(frames), [frames]);
   const [portion, more] = useBounded(all, LINES_PORTION, "series");
   // A part of a stack would have the wrong total.
   const isStacked = all.some(({ field }) => /normal|percent/.test(field.config.custom?.stacking?.mode ?? ""));
   if (isStacked && all.length > STACKED_LINES_MAX)
     throw new Unsupported(`A stack of more than ${STACKED_LINES_MAX} series`);
-  const lines = isStacked ? all : portion;
+  const shown = isStacked ? all : portion;
+  // Gaps give even a short series a value at every step, so only the shown series get them.
+  const lines = useMemo(() => shown.map((line) => withGaps(line, plan.range)), [shown]);
   const parameter = `series-${panelKey}`;
   const chosen = useList(parameter);
   const { drawn, timesMs, values, content } = useMemo(() => {
