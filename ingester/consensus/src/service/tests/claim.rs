@@ -46,15 +46,27 @@ async fn a_claim_has_no_quorum_of_saved_votes_once_there_is_a_later_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_makes_no_claim_while_its_voters_change() {
+async fn a_leader_makes_no_claim_while_one_voter_is_added() {
+    assert_no_claim_while_adding(&[2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_makes_no_claim_during_a_joint_membership() {
+    assert_no_claim_while_adding(&[2, 3]).await;
+}
+
+/// The added nodes do not exist, so the change never ends.
+async fn assert_no_claim_while_adding(added: &[u64]) {
     let node = Node::start(1).await;
     let claim = node.group.claim_leadership().await.unwrap();
     assert_eq!(Some(claim.vote), node.group.saved_vote());
-    // Nodes 2 and 3 do not exist, so the joint membership never ends.
-    node.group.add_learner(2, 2).await.unwrap();
-    node.group.add_learner(3, 3).await.unwrap();
+    let mut voters = BTreeSet::from([1]);
+    for &id in added {
+        node.group.add_learner(id, id).await.unwrap();
+        voters.insert(id);
+    }
     {
-        let changing = pin!(node.group.set_voters(BTreeSet::from([1, 2, 3]), false));
+        let changing = pin!(node.group.set_voters(voters, false));
         let has_begun = pin!(until("the change", || node.group.members().is_changing));
         futures::future::select(changing, has_begun).await;
     }
