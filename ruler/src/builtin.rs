@@ -251,25 +251,23 @@ impl BuiltinAlerts {
             }
             self.resolve_ended();
             self.send_to_alertmanagers();
-            // After a restart, a recorded alert must not be resolved while its delay runs again.
-            self.record(started.elapsed() >= SETTLE_TIME && !self.is_delaying()).await;
+            self.record(started.elapsed() >= SETTLE_TIME).await;
         }
     }
 
     /// An alert for each kind of problem that there is now. It names no node, so all rulers raise the same one.
     fn current(&mut self) -> Vec<Alert> {
-        let mut problems = self.context.problems.of_cluster();
+        let problems = self.context.problems.of_cluster();
         self.note_forgotten(problems.contains_key(&ProblemKind::NodeForgotten));
-        if self.is_delaying() {
-            problems.remove(&ProblemKind::NodeForgotten);
-        }
         let now_ms = self.dispatcher.now_ms();
         let settings = Arc::clone(&self.settings.borrow());
         // Logins that are restricted to this tenant see its alerts.
         let scope = Scope::Listed(vec![self.tenant.clone()]);
         let alerts = DEFINITIONS.iter().filter_map(|it| {
             let description = restrict_tenants(problems.get(&it.kind)?, &scope);
-            Some(it.alert(&description, &settings.external_url, now_ms))
+            let alert = it.alert(&description, &settings.external_url, now_ms);
+            let is_delayed = it.kind == ProblemKind::NodeForgotten && self.is_delaying(&alert);
+            (!is_delayed).then_some(alert)
         });
         alerts.collect()
     }
@@ -282,9 +280,11 @@ impl BuiltinAlerts {
         }
     }
 
-    /// Whether a removed node has been running for less than [`FORGOTTEN_DELAY`].
-    fn is_delaying(&self) -> bool {
+    /// Whether the alert about a removed node must still wait for [`FORGOTTEN_DELAY`]. An alert that fired before this
+    /// ruler's restart does not wait again.
+    fn is_delaying(&self, alert: &Alert) -> bool {
         self.forgotten.as_ref().is_some_and(|seen| seen.end - seen.start < FORGOTTEN_DELAY)
+            && !self.dispatcher.is_firing(&self.tenant, &alert.labels)
     }
 
     fn raise(&mut self, alert: Alert, is_isolated: bool) {

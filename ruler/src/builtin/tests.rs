@@ -199,3 +199,15 @@ async fn the_alert_for_a_removed_node_keeps_firing_when_its_ruler_restarts() {
         assert_eq!(firing(&next).await, ["VarveNodeForgotten"], "at {seconds} s");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_delay_for_a_removed_node_does_not_keep_other_alerts_firing() {
+    let site = RulerSite::start("groups: []");
+    assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", CONFIG).await.0, 201);
+    site.set_problem(ProblemKind::WritesRefused, true);
+    site.at(70).await;
+    let next = site.restart("groups: []");
+    next.set_problem(ProblemKind::NodeForgotten, true);
+    next.at(150).await;
+    assert_eq!(firing(&next).await, [""; 0]);
+}

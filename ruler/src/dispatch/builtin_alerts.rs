@@ -8,7 +8,7 @@ use alerting::alert::{Alert, AlertState};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
 use bytes::Bytes;
 use cluster::records::{Fence, RecordWrite, RecordWriteError};
-use model::{TenantId, TimestampMs};
+use model::{Labels, TenantId, TimestampMs};
 use tracing::debug;
 
 use super::Dispatcher;
@@ -54,6 +54,13 @@ impl Dispatcher {
             None => tenant.alerts.write().remove_source(&key, self.now_ms()),
         }
         tenant.changed.notify_one();
+    }
+
+    /// Whether the built-in alert with these labels fires, in this process or according to its record.
+    pub(crate) fn is_firing(&self, tenant: &TenantId, labels: &Labels) -> bool {
+        let tenant = self.store.tenant(tenant);
+        let alerts = tenant.alerts.read();
+        alerts.of_rule(labels).is_some_and(|held| held.alert.ends_at_ms.is_none())
     }
 
     /// The right to write for a tenant, if this process sends its notifications.
