@@ -252,12 +252,15 @@ fn a_node_with_nothing_to_copy_does_not_need_its_archive_to_stop() {
     node.await_archive("used");
     site.write(&node, "kept", 0..1);
     let data = site.path("drill");
-    let drill =
-        ["archive", "restore", "--drill", "--archive.url", &archive, "--storage.path", &data];
-    let preview = eventually("a dry run", || ask(&drill));
-    assert!(preview.contains("takes over this archive"), "{preview}");
-    let refusal = ask(&[&drill[..], &["--apply", "--force"]].concat()).expect_err("it is running");
-    assert!(refusal.contains("with --from") && !refusal.contains("add --force"), "{refusal}");
+    for flag in ["--drill", "--samples-only"] {
+        let drill =
+            ["archive", "restore", flag, "--archive.url", &archive, "--storage.path", &data];
+        let preview = eventually("a dry run", || ask(&drill));
+        assert!(preview.contains("takes over this archive"), "{preview}");
+        let forced = [&drill[..], &["--apply", "--force"]].concat();
+        let refusal = ask(&forced).expect_err("it is running");
+        assert!(refusal.contains("with --from") && !refusal.contains("add --force"), "{refusal}");
+    }
     node.stop();
     // A node copies everything once after its start.
     let started_ms = testkit::clock::now_ms();

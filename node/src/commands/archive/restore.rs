@@ -124,7 +124,7 @@ impl RestoreArgs {
             report.set_warnings(&survey, state.as_ref(), damage);
         }
         let (cluster, clock) = (ingester::successor_id(survey.owner), Context::system().clock);
-        if !self.force || self.purpose.drill {
+        if !self.force || is_drill {
             self.check_stopped(&survey, clock.now_ms()).await?;
         }
         let now_ms = clock.now_ms();
