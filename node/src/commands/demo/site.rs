@@ -178,7 +178,7 @@ fn configuration(nodes: &[NodeAddresses], instances: &[DemoInstance], pages: Soc
          \x20 - targets: {nodes:?}\n\
          \x20   labels: {{cluster: {CLUSTER}, namespace: varve}}\n\
          \x20 metric_relabel_configs:\n\
-         \x20 - {{source_labels: [__name__, instance], regex: 'process_.+;({})', action: drop}}\n",
+         \x20 - {{source_labels: [__name__, instance], regex: 'process_.*(memory|cpu).*;({})', action: drop}}\n",
         others.join("|")
     );
     let scraped: Vec<&DemoInstance> = instances.iter().filter(|it| it.is_scraped).collect();
