@@ -477,7 +477,7 @@ paths:
       - { $ref: "#/components/parameters/tenant" }
       - name: "ignore[]"
         in: query
-        description: Selectors for which recorded queries and the web UI's dashboards do not count.
+        description: Selectors whose recorded queries do not count. For metrics that one selects only by name, the bundled dashboards do not count either.
         schema: { type: array, items: { type: string } }
       - name: since
         in: query
@@ -520,7 +520,7 @@ paths:
       - { $ref: "#/components/parameters/tenant" }
       - name: "ignore[]"
         in: query
-        description: Selectors for which recorded queries and the web UI's dashboards do not count.
+        description: Selectors whose recorded queries do not count. For metrics that one selects only by name, the bundled dashboards do not count either.
         schema: { type: array, items: { type: string } }
       - name: since
         in: query

@@ -75,8 +75,8 @@ struct UsageFlags {
     /// Also count a rule file, or the `*.yml`, `*.yaml` and `*.rules` files in a directory. Loaded rules always count. Can be repeated.
     #[arg(long, value_name = "PATH")]
     rules: Vec<PathBuf>,
-    /// Do not count recorded queries or the web UI's dashboards as readers of exactly this selector, such as a one-time
-    /// `{job="node"}`. Can be repeated.
+    /// Do not count recorded queries with exactly this selector, such as a one-time `{job="node"}`. If it selects only by
+    /// name, the bundled dashboards do not count for its metrics either. Can be repeated.
     #[arg(long, value_name = "MATCHERS")]
     ignore: Vec<String>,
     /// Output format.

@@ -14,6 +14,8 @@ struct Search<'a> {
     readers: &'a mut FileReaders,
     dashboard: &'a Dashboard,
     title: String,
+    /// The definitions of all variables, in the classic model.
+    variables: Vec<Value>,
     /// Labels that ad hoc filters add to each query.
     filters: Vec<&'a str>,
 }
@@ -21,7 +23,10 @@ struct Search<'a> {
 pub(crate) fn add(readers: &mut FileReaders, path: &Path, dashboard: &Dashboard) {
     let (model, first) = (&dashboard.0, readers.selectors.len());
     let title = model["title"].as_str().map_or_else(|| path.display().to_string(), str::to_owned);
-    let mut search = Search { readers: &mut *readers, dashboard, title, filters: vec![] };
+    let mut variables = dashboard.variables().to_vec();
+    collect_v2_variables(model, &mut variables);
+    let mut search =
+        Search { readers: &mut *readers, dashboard, title, variables, filters: vec![] };
     search.visit(model, "query", true);
     let filters = LabelUse::only(search.filters);
     for (_, selector) in &mut readers.selectors[first..] {
@@ -32,6 +37,21 @@ pub(crate) fn add(readers: &mut FileReaders, path: &Path, dashboard: &Dashboard)
     {
         readers.warnings.insert(format!("{} is not a Grafana dashboard", path.display()));
     }
+}
+
+/// Schema v2 defines variables in the dashboard, its rows and its tabs. The JSON parser limits the depth.
+fn collect_v2_variables(value: &Value, variables: &mut Vec<Value>) {
+    let Some(object) = value.as_object() else {
+        return elements(value).iter().for_each(|it| collect_v2_variables(it, variables));
+    };
+    if let Some(kind) = text(&value["kind"]).strip_suffix("Variable")
+        && let Some(mut definition) = value["spec"].as_object().cloned()
+    {
+        let kind = if kind == "Text" { "textbox".to_owned() } else { kind.to_lowercase() };
+        definition.insert("type".to_owned(), kind.into());
+        variables.push(definition.into());
+    }
+    object.values().for_each(|it| collect_v2_variables(it, variables));
 }
 
 impl<'a> Search<'a> {
@@ -72,11 +92,11 @@ impl<'a> Search<'a> {
     fn add_queries(&mut self, reader: &str, value: &'a Value) {
         let filters = elements(&value["filters"]).iter().chain(elements(&value["baseFilters"]));
         self.filters.extend(filters.filter_map(|it| it["key"].as_str()));
-        if value["type"] == "groupby" {
-            let options = elements(&value["options"]).iter().map(|it| &it["value"]);
-            self.filters.extend(
-                options.chain(elements(&value["current"]["value"])).filter_map(Value::as_str),
-            );
+        let definition = if value["kind"] == "GroupByVariable" { &value["spec"] } else { value };
+        if value["type"] == "groupby" || value["kind"] == "GroupByVariable" {
+            let options = elements(&definition["options"]).iter().map(|it| &it["value"]);
+            let saved = elements(&definition["current"]["value"]);
+            self.filters.extend(options.chain(saved).filter_map(Value::as_str));
         }
         self.add_query(reader, text(&value["expr"]), None);
         let query = match (text(&value["type"]), text(&value["kind"])) {
@@ -98,8 +118,7 @@ impl<'a> Search<'a> {
                     self.add_query(reader, selector, Some(label));
                 }
                 None => {
-                    let labels =
-                        variants(&self.readers.token, arguments, self.dashboard.variables());
+                    let labels = variants(&self.readers.token, arguments, &self.variables);
                     self.readers.add(reader, vec![], LabelUse::only(labels));
                 }
             },
@@ -117,7 +136,7 @@ impl<'a> Search<'a> {
         if query.trim().is_empty() {
             return;
         }
-        for query in variants(&self.readers.token, query, self.dashboard.variables()) {
+        for query in variants(&self.readers.token, query, &self.variables) {
             self.readers.add_query(reader, &query, label);
         }
     }

@@ -63,8 +63,10 @@ fn a_bundled_dashboard_protects_only_series_that_exist() {
     assert_eq!(code, Some(3), "{output}");
     assert!(output.contains(r#"dashboard "Dependencies", panel"#), "{output}");
 
-    let ignored = fixture.check("drop", "project_ai_.+", &["--ignore=project_ai_tokens_total"]);
-    assert_eq!(ignored.0, Some(0), "{}", ignored.1);
+    for (ignored, expected) in [("{__name__=~'project_.+'}", 0), ("{__name__=~'node_.+'}", 3)] {
+        let (code, output) = fixture.check("drop", "project_ai_.+", &["--ignore", ignored]);
+        assert_eq!(code, Some(expected), "{output}");
+    }
 
     let (code, output) = fixture.check("keep", "project_ai_tokens_total", &[]);
     assert_eq!(code, Some(0), "{output}");

@@ -12,6 +12,7 @@ mod tally;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use model::labels::METRIC_NAME;
 use model::{Failure, FailureKind, Matcher, TenantId, TimeRange, TimestampMs};
 use serde::Serialize;
 
@@ -37,7 +38,7 @@ pub(crate) struct UsageRequest {
     pub(crate) matchers: Vec<Matcher>,
     /// All metrics if empty.
     pub(crate) metrics: Vec<String>,
-    /// Recorded queries and loaded dashboards do not count as readers of these selectors.
+    /// Recorded queries with one of these selectors do not count, nor bundled dashboards for the metrics that they name.
     pub(crate) ignored: Vec<Vec<Matcher>>,
     /// A JSON object with additional `readers`, or nothing. It is parsed after admission.
     pub(crate) declared: bytes::Bytes,
@@ -95,6 +96,11 @@ impl UsageRequest {
             ignored.iter().all(|it| matchers.contains(it))
                 && matchers.iter().all(|it| ignored.contains(it))
         })
+    }
+
+    fn ignores_metric(&self, metric: &str) -> bool {
+        let selects = |it: &Matcher| it.name() == METRIC_NAME && it.matches(metric);
+        self.ignored.iter().any(|ignored| ignored.iter().all(selects))
     }
 }
 

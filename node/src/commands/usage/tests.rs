@@ -126,3 +126,20 @@ fn queries_in_alert_templates_count() {
 fn names_cannot_control_the_terminal() {
     assert_eq!(show::printable(&json!("é\u{1b}[2J\n")), r"é\u{1b}[2J\n");
 }
+
+#[test]
+fn variables_of_schema_v2_count_also_in_rows() {
+    let custom =
+        |name, query| json!({"kind": "CustomVariable", "spec": {"name": name, "query": query}});
+    let query = json!({"kind": "DataQuery", "group": "prometheus", "spec": {"expr": "sum by ($group) ($metric)"}});
+    let row = json!({"kind": "RowsLayoutRow", "spec": {"variables": [custom("group", "pod")]}});
+    let grouping =
+        json!({"kind": "GroupByVariable", "spec": {"name": "by", "current": {"value": ["zone"]}}});
+    let readers = analyzed(json!({
+        "variables": [custom("metric", "a,b"), grouping],
+        "layout": {"kind": "RowsLayout", "spec": {"rows": [row]}},
+        "elements": {"panel-1": {"query": query}},
+    }));
+    assert_eq!(uses(&readers), ["a pod,zone", "b pod,zone"]);
+    assert!(readers.warnings.is_empty(), "{:?}", readers.warnings);
+}

@@ -186,14 +186,13 @@ impl Readers {
     }
 
     fn add_loaded(&mut self, loaded: LoadedReaders, request: &UsageRequest) {
-        let counts =
-            |(_, selector): &(String, SelectorUse<'static>)| !request.ignores(&selector.matchers);
-        let dashboards = loaded.dashboards.into_iter().filter(counts);
-        for (reader, selector) in loaded.rules.into_iter().chain(dashboards) {
+        for (reader, selector) in loaded.rules.into_iter().chain(loaded.dashboards) {
             self.add(reader, selector);
         }
-        for (reader, selector) in loaded.bundled_dashboards.into_iter().filter(counts) {
-            self.add_for_existing_series(reader, selector);
+        for (reader, selector) in loaded.bundled_dashboards {
+            if !selector.metric().is_some_and(|metric| request.ignores_metric(metric)) {
+                self.add_for_existing_series(reader, selector);
+            }
         }
         self.coverage.conclusive &= loaded.warnings.is_empty();
         self.warnings.extend(loaded.warnings);
