@@ -1,6 +1,7 @@
 // The queries of this process: those that run, those that have cost the most, and the slow ones.
 
-import { useState } from "preact/hooks";
+import { createContext } from "preact";
+import { useContext, useState } from "preact/hooks";
 import { useAnswer } from "../api/use_answer";
 import { useChange } from "../parts/dialog";
 import { CsvButton } from "../parts/export";
@@ -33,9 +34,21 @@ interface TopQueries {
   slow: SlowQuery[];
 }
 
+/** The titles of the dashboards that this node serves, by UID. */
+const DashboardTitles = createContext(new Map<string, string>());
+
+function DashboardName({ uid }: { uid: string }) {
+  return <span title={uid}>{useContext(DashboardTitles).get(uid) ?? uid}</span>;
+}
+
 const ORIGIN_COLUMNS: Column<Origin>[] = [
   { title: "Query", kind: "wide", cell: ({ query }) => <Expression expr={query} /> },
-  { title: "Dashboard", kind: "tight", cell: ({ dashboard }) => dashboard || "–", order: ({ dashboard }) => dashboard },
+  {
+    title: "Dashboard",
+    kind: "tight",
+    cell: ({ dashboard }) => (dashboard ? <DashboardName uid={dashboard} /> : "–"),
+    order: ({ dashboard }) => dashboard,
+  },
   { title: "Panel", kind: "tight", cell: ({ panel }) => panel || "–" },
 ];
 
@@ -65,10 +78,12 @@ const COST_COLUMNS = [
 
 export function QueriesPage() {
   const search = useParameter("search");
-  const isWanted = ({ query, dashboard }: Origin) => isFound(search, query, dashboard);
+  const served = useAnswer<{ uid: string; title: string }[]>("api/v1/dashboards").answer?.value ?? [];
+  const titles = new Map(served.map(({ uid, title }) => [uid, title]));
+  const isWanted = ({ query, dashboard }: Origin) => isFound(search, query, dashboard, titles.get(dashboard) ?? "");
   const asked = useAnswer<TopQueries>("api/v1/status/top_queries", { everyMs: 5000 });
   return (
-    <>
+    <DashboardTitles.Provider value={titles}>
       <div class="row">
         <Search label="Search queries and dashboards" />
         <span class="muted">Each process shows only the queries that it received.</span>
@@ -82,7 +97,7 @@ export function QueriesPage() {
           </>
         )}
       </Loaded>
-    </>
+    </DashboardTitles.Provider>
   );
 }
 
@@ -144,7 +159,13 @@ function Top({ queries, windowSeconds }: { queries: TopQuery[]; windowSeconds: n
     title: "Dashboard",
     kind: "wide",
     cell: ({ dashboard: uid }) =>
-      uid ? <a href={`queries?${new URLSearchParams({ search: uid })}`}>{uid}</a> : "Not from a dashboard",
+      uid ? (
+        <a href={`queries?${new URLSearchParams({ search: uid })}`}>
+          <DashboardName uid={uid} />
+        </a>
+      ) : (
+        "Not from a dashboard"
+      ),
   };
   return (
     <Card title={`Top queries of the last ${formatDuration(windowSeconds * 1000)}`} aside={aside}>

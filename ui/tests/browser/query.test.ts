@@ -191,6 +191,12 @@ visit("a running query is listed with its dashboard, canceled, and then counted"
   await haveTexts(card(page, "Top queries").locator("td:nth-child(-n+3)"), ["overview", "1", "1"]);
 });
 
+visit("a query of a served dashboard is listed and found under its title", {}, async (page) => {
+  await node.ask("api/v1/query?query=40%2B2", { headers: { "X-Dashboard-Uid": "app-dependencies" } });
+  await page.goto(`${node.pages}/queries?search=Dependencies&by=dashboard`);
+  await haveTexts(card(page, "Top queries").locator("td:first-child"), ["Dependencies"]);
+});
+
 visit("Stop ends a query in the node, too", {}, async (page) => {
   const runs = (count: number) =>
     eventually(async () => {

@@ -26,6 +26,12 @@ function reading(panel: Panel, values: number[]): string {
   return `${first!.text} ${first!.colour}`;
 }
 
+test("a graph's own decimals apply to its legend", () => {
+  const graph = converted({ type: "graph", decimals: 2, yaxes: [{ format: "none", decimals: 0 }] });
+  const [line] = linesOf(panelFrames(QUEUES, graph));
+  assert.equal(display(line!.field, 7).text, "7.00");
+});
+
 test("a graph keeps its axes, stack, overrides, legend and thresholds", () => {
   const graph = converted(GRAPH);
   assert.deepEqual([graph.type, graph.options?.legend?.calcs], ["timeseries", ["avg", "current"]]);

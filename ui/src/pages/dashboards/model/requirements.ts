@@ -33,7 +33,7 @@ const PROVIDERS: [metrics: RegExp, name: string, always: string][] = [
   [/^node_/, "node_exporter", "node_cpu_seconds_total"],
   [/^windows_/, "windows_exporter", "windows_cpu_time_total"],
   [/^kube_/, "kube-state-metrics", "kube_pod_info"],
-  [/^(container|machine)_/, "the kubelets' cAdvisor", "container_cpu_usage_seconds_total"],
+  [/^(container|machine)_/, "cAdvisor", "container_cpu_usage_seconds_total"],
   [/^kubelet_/, "a job that scrapes the kubelets", "kubelet_running_pods"],
   [/^probe_/, "blackbox_exporter", "probe_success"],
   [/^project_ai_/, "a job that scrapes the application", "project_ai_requests_total"],

@@ -63,6 +63,8 @@ export interface Graph extends Panel, Style {
   y_formats?: string[];
   xaxis?: { mode?: string; values?: string[] };
   percentage?: boolean;
+  /** For the legend and the tooltip. */
+  decimals?: number;
   /** Has a flag for each calculation, such as `avg`. */
   legend?: Record<string, boolean | string>;
   tooltip?: { shared?: boolean; sort?: number };
@@ -99,11 +101,11 @@ export function convertGraph(graph: Graph): Panel {
   return { ...graph, type: "bargauge", fieldConfig, options: { orientation: "vertical", reduceOptions: { calcs } } };
 }
 
-function axisConfig({ yaxes, y_formats: units }: Graph, side: number): FieldConfig {
+function axisConfig({ yaxes, y_formats: units, decimals: legendDecimals }: Graph, side: number): FieldConfig {
   const { format = units?.[side] ?? "short", decimals, min, max, label, logBase = 1, show } = yaxes?.[side] ?? {};
   return {
     unit: text(format),
-    decimals: numeric(decimals),
+    decimals: numeric(legendDecimals) ?? numeric(decimals),
     min: numeric(min),
     max: numeric(max),
     custom: {
