@@ -52,7 +52,10 @@ fn a_page_that_does_not_fit_fails_its_scrape_within_the_memory_limit() {
     node.await_that("a scrape", || ["up", "down"].contains(&&*target_state(&node, &targets, 0).0));
     let (health, error) = target_state(&node, &targets, 0);
     assert!(health == "down" && error.contains("--ingester.memory-limit"), "{health}: {error}");
-    write(&ureq::agent(), &node, vec![series(&[("__name__", "other")], [now_ms()])]);
+    // The allocator returns the page's memory a moment after the scrape has failed.
+    node.await_that("room for a new series", || {
+        node.request("POST /api/v1/import/prometheus", "", b"other 1\n").status == 204
+    });
     let peak_bytes = peak_memory_bytes(node.pid()).expect("it runs");
     assert!(peak_bytes < limit_bytes, "{peak_bytes} of {limit_bytes} bytes");
 }
