@@ -149,7 +149,6 @@ impl Node {
         let (lifecycle, quit) = lifecycle_api(&config, &reloader);
         let cluster = &settings.ingester.cluster;
         config.target.check_certificate(cluster, &context)?;
-        register_metrics(&context);
         let server = bind_server(&config, &context, &readiness).await?;
         let Config { target, storage, tenancy_enabled, .. } = config;
         let objects = KubernetesPlan::new(&target, &settings);
@@ -283,11 +282,13 @@ fn lifecycle_api(config: &Config, reloader: &Reloader) -> (LifecycleApi, Arc<Not
     (LifecycleApi { reloader: reloader.clone(), quit: Arc::clone(&quit), is_enabled }, quit)
 }
 
+/// Listens, and serves what every process has: the web UI and its own metrics.
 async fn bind_server(
     config: &Config,
     context: &Context,
     readiness: &Readiness,
 ) -> Result<Server, StartError> {
+    register_metrics(context);
     let ui = Some(web_ui(config.web_dashboards_path.clone()));
     let folder = Some(config.storage.storage_path.as_path());
     let keys = issuer_keys::key_source;

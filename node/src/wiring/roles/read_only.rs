@@ -22,7 +22,7 @@ use super::node_archive::CACHE_FOLDER;
 use super::settings::Settings;
 use super::{
     ClientRoles, Node, StartError, bind_server, is_alone, lifecycle_api, query_sources,
-    read_config_file, register_metrics,
+    read_config_file,
 };
 use crate::config::Config;
 use crate::config::target::Role;
@@ -44,7 +44,6 @@ pub(super) async fn start(
     let retention = StoredRetention::start(None, &context);
     let status = Status::new(&config, &reloader, &retention, &context);
     let (lifecycle, quit) = lifecycle_api(&config, &reloader);
-    register_metrics(&context);
     let server = bind_server(&config, &context, &readiness).await?;
     let store = loop {
         match store::with_brief_retries(contents(&store, config.archive_generation)).await {
