@@ -230,7 +230,7 @@ visit(
   async (page) => {
     const { range } = await scrapedRange();
     const needs: Record<string, string[]> = {
-      "sys-kubernetes": ["This dashboard needs kube-state-metrics and cAdvisor."],
+      "sys-kubernetes": ["This dashboard needs cAdvisor and kube-state-metrics."],
       "biz-slo": ["This dashboard needs its recording rules."],
     };
     const summaries: { uid: string; bundled: boolean }[] = await node.ask("api/v1/dashboards");
