@@ -67,11 +67,14 @@ fn variable_name<'a>(captures: &Captures<'a>) -> Option<&'a str> {
     (1..=3).find_map(|group| captures.get(group)).map(|name| name.as_str())
 }
 
-/// The values that a variable offers, with [`UNKNOWN`] if there can be others.
+/// The values that a variable offers. In schema v2, several rows can define the same name.
 fn choices(token: &Regex, name: &str, definitions: &[Value]) -> BTreeSet<String> {
-    let Some(definition) = definitions.iter().find(|it| it["name"] == name) else {
-        return BTreeSet::new();
-    };
+    let named = definitions.iter().filter(|it| it["name"] == name);
+    named.flat_map(|definition| choices_of(token, definition)).collect()
+}
+
+/// The values of one definition, with [`UNKNOWN`] if there can be others.
+fn choices_of(token: &Regex, definition: &Value) -> BTreeSet<String> {
     let (saved, query) = (&definition["current"]["value"], text(&definition["query"]));
     let options = elements(&definition["options"]).iter().map(|it| &it["value"]);
     let values = options.chain(elements(saved)).chain([saved, &definition["allValue"]]);

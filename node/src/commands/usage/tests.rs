@@ -132,7 +132,7 @@ fn variables_of_schema_v2_count_also_in_rows() {
     let custom =
         |name, query| json!({"kind": "CustomVariable", "spec": {"name": name, "query": query}});
     let query = json!({"kind": "DataQuery", "group": "prometheus", "spec": {"expr": "sum by ($group) ($metric)"}});
-    let row = json!({"kind": "RowsLayoutRow", "spec": {"variables": [custom("group", "pod")]}});
+    let row = json!({"kind": "RowsLayoutRow", "spec": {"variables": [custom("group", "pod"), custom("metric", "c")]}});
     let grouping =
         json!({"kind": "GroupByVariable", "spec": {"name": "by", "current": {"value": ["zone"]}}});
     let readers = analyzed(json!({
@@ -140,6 +140,6 @@ fn variables_of_schema_v2_count_also_in_rows() {
         "layout": {"kind": "RowsLayout", "spec": {"rows": [row]}},
         "elements": {"panel-1": {"query": query}},
     }));
-    assert_eq!(uses(&readers), ["a pod,zone", "b pod,zone"]);
+    assert_eq!(uses(&readers), ["a pod,zone", "b pod,zone", "c pod,zone"]);
     assert!(readers.warnings.is_empty(), "{:?}", readers.warnings);
 }
