@@ -16,6 +16,7 @@
 //! Otherwise, the response reports the rejected samples, and all others are stored.
 
 pub(crate) mod cache_size;
+mod exemplar_order;
 mod failing_writes;
 mod partition_buffer;
 mod probe;

@@ -57,7 +57,7 @@ use crate::{Failure, FailureKind, SeriesRef};
 
 pub use builder::FrameBuilder;
 pub use delta_start::DeltaStart;
-pub use exemplars::ExemplarRecord;
+pub use exemplars::{ExemplarRecord, exemplars_of, with_exemplars};
 pub use histograms::HistogramRun;
 pub use refs::Refs;
 pub use view::FrameView;

@@ -7,6 +7,7 @@ use model::chunk::histogram::EncodedHistogram;
 use model::histogram::HistogramError;
 use model::{TenantId, TimestampMs};
 
+use super::exemplar_order::{self, SORTING_BYTES, SeriesKey};
 use crate::batch::SentHistogram;
 use crate::series_cache::Fingerprint;
 
@@ -39,6 +40,8 @@ pub(super) struct PartitionBuffer {
     new: Vec<Fingerprint>,
     done: Vec<Frame>,
     done_bytes: usize,
+    /// The series of each exemplar in all frames.
+    exemplar_keys: Vec<SeriesKey>,
     is_generated: bool,
     /// The newest sample of the frames that are done.
     newest_ms: Option<TimestampMs>,
@@ -60,6 +63,7 @@ impl PartitionBuffer {
         self.is_generated = false;
         self.new.clear();
         self.done.clear();
+        self.exemplar_keys = Vec::new();
         self.done_bytes = 0;
         self.newest_ms = None;
     }
@@ -87,12 +91,17 @@ impl PartitionBuffer {
     pub(super) fn take(&mut self) -> Vec<Frame> {
         self.close();
         self.done_bytes = 0;
+        let keys = std::mem::take(&mut self.exemplar_keys);
+        if keys.len() > 1 {
+            let mut frames: Vec<_> = self.done.iter_mut().map(|frame| &mut frame.bytes).collect();
+            exemplar_order::sort(&mut frames, &keys);
+        }
         std::mem::take(&mut self.done)
     }
 
     /// Bytes of the frames so far.
     pub(super) fn held_bytes(&self) -> usize {
-        self.done_bytes + self.builder.bytes()
+        self.done_bytes + self.builder.bytes() + self.exemplar_keys.len() * SORTING_BYTES
     }
 
     /// Bytes of the buffers that are kept between requests, roughly.
@@ -171,6 +180,10 @@ impl PartitionBuffer {
         labels: &[u8],
     ) {
         let series_ref = self.frame_ref(series).encode();
+        self.exemplar_keys.push(match series {
+            BufferedSeries::Known(_) => series_ref.into(),
+            BufferedSeries::New { fingerprint, .. } => u128::from_le_bytes(fingerprint.to_bytes()),
+        });
         self.builder.push_exemplar(&ExemplarRecord {
             series: series_ref,
             timestamp_ms,

@@ -159,7 +159,8 @@ impl Partitions {
         let state = self.state.lock();
         let mut all: Vec<_> =
             state.heads.values().flat_map(|head| head.exemplars.iter().cloned()).collect();
-        all.sort();
+        // Those of a series stay in the order of their arrival.
+        all.sort_by(|a, b| a.0.cmp(&b.0));
         all
     }
 

@@ -1,8 +1,16 @@
 //! Section H of a frame: exemplars.
 
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+
+use super::{HEADER_3_BYTES, HEADER_BYTES, VERSION};
 use crate::TimestampMs;
 use crate::codec::FieldReader;
 use crate::labels::LabelsIter;
+
+/// The offset of the section's size, which is the last field of the header.
+const SIZE_AT: usize = HEADER_BYTES + HEADER_3_BYTES - size_of::<u32>();
 
 /// One exemplar of a frame.
 #[derive(Debug, Clone, Copy)]
@@ -15,6 +23,42 @@ pub struct ExemplarRecord<'a> {
     pub value: f64,
     /// The exemplar's own labels, in [`crate::Labels`]' encoding; at most 64 KiB.
     pub labels: &'a [u8],
+}
+
+impl ExemplarRecord<'_> {
+    /// The order in which a partition accepts the exemplars of a series.
+    #[must_use]
+    pub fn order(&self, other: &Self) -> Ordering {
+        let by_time = self.timestamp_ms.cmp(&other.timestamp_ms);
+        by_time
+            .then_with(|| self.value.total_cmp(&other.value))
+            .then_with(|| self.labels.cmp(other.labels))
+    }
+}
+
+/// The exemplars of a frame that a [`super::FrameBuilder`] has finished, without parsing the rest of it.
+pub fn exemplars_of(frame: &[u8]) -> impl Iterator<Item = ExemplarRecord<'_>> {
+    let mut rest = &frame[section_start(frame)..];
+    std::iter::from_fn(move || take(&mut rest))
+}
+
+/// A copy of such a frame, which has exemplars, with `records` in their place.
+#[must_use]
+pub fn with_exemplars(frame: &[u8], records: &[ExemplarRecord<'_>]) -> Bytes {
+    let start = section_start(frame);
+    let mut copy = Vec::with_capacity(frame.len());
+    copy.extend_from_slice(&frame[..start]);
+    for record in records {
+        put(&mut copy, record);
+    }
+    let size = u32::try_from(copy.len() - start).unwrap_or(u32::MAX).to_le_bytes();
+    copy[SIZE_AT..SIZE_AT + size.len()].copy_from_slice(&size);
+    copy.into()
+}
+
+fn section_start(frame: &[u8]) -> usize {
+    let size = frame.get(SIZE_AT..).and_then(<[u8]>::first_chunk).filter(|_| frame[0] == VERSION);
+    frame.len() - size.map_or(0, |size| u32::from_le_bytes(*size) as usize)
 }
 
 /// Appends an exemplar to the section.
