@@ -2928,7 +2928,7 @@ components:
       examples:
         - compactor_blocks_retention_period_seconds: 1296000
           ingestion_rate: 0
-          max_label_names_per_series: 64
+          max_label_names_per_series: 1024
           max_global_series_per_user: 0
     PostedAlert:
       type: object

@@ -102,6 +102,11 @@ pub(crate) trait BatchSource: Send {
         None
     }
 
+    /// The most memory that the request may expand to, if nothing else bounds that.
+    fn expanded_bytes_max(&self) -> usize {
+        usize::MAX
+    }
+
     /// Up to when another sender has brought the same series, if any has; as in [`cluster::Destination`].
     fn covered_ms(&self) -> Option<TimestampMs> {
         None

@@ -58,11 +58,7 @@ impl Stages {
             tenant: TenantId::anonymous(),
             cache: SeriesCache::new(4_000_000, Arc::clone(&routes)),
             routes,
-            limits: LabelLimits {
-                names_per_series_max: 64,
-                name_bytes_max: 1_024,
-                value_bytes_max: 2_048,
-            },
+            limits: LabelLimits::of(&chassis::limits::TenantLimits::default()),
             version: Version::V1,
             decoded: Vec::new(),
             decoded_len: 0,
@@ -137,7 +133,7 @@ impl Stages {
         let mut outcome = WriteOutcome::default();
         self.partitions.start(&self.tenant, self.routes.partitions.len());
         while sharder
-            .take_batch(&mut *source, &mut self.partitions, &mut outcome)
+            .take_batch(&mut *source, &mut self.partitions, &mut outcome, &mut |_| Ok(()))
             .expect("a request")
         {}
         drop(source);

@@ -9,6 +9,7 @@ use model::TenantId;
 use model::tenant::ANONYMOUS;
 
 use crate::ha_pairs::config::HaTrackerConfig;
+use crate::labels::LabelLimits;
 
 const MIB: usize = 1 << 20;
 
@@ -66,17 +67,17 @@ pub struct Config {
     #[arg(long = "scrape.held-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 64 * MIB)]
     pub scrape_held_bytes_max: usize,
 
-    /// Maximum number of labels per series, including the metric name.
-    #[arg(long = "limits.label-names-per-series-max", default_value_t = 64)]
-    pub label_names_per_series_max: usize,
+    /// Maximum number of labels per series, including the metric name. By default 1,024.
+    #[arg(long = "limits.label-names-per-series-max")]
+    pub label_names_per_series_max: Option<usize>,
 
-    /// Maximum length of a label name, in bytes.
-    #[arg(long = "limits.label-name-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 1_024)]
-    pub label_name_bytes_max: usize,
+    /// Maximum length of a label name, in bytes. By default 256 KiB, and 1 KiB in OTLP's `target_info`.
+    #[arg(long = "limits.label-name-bytes-max", value_parser = parse_bytes::<usize>)]
+    pub label_name_bytes_max: Option<usize>,
 
-    /// Maximum length of a label value, in bytes.
-    #[arg(long = "limits.label-value-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 2_048)]
-    pub label_value_bytes_max: usize,
+    /// Maximum length of a label value, in bytes. By default 256 KiB, and 2 KiB in OTLP's `target_info`.
+    #[arg(long = "limits.label-value-bytes-max", value_parser = parse_bytes::<usize>)]
+    pub label_value_bytes_max: Option<usize>,
 
     /// Maximum number of buckets in a native histogram, positive and negative together; also of spans per
     /// side and of custom bounds.
@@ -159,6 +160,7 @@ impl Config {
         // Offsets into a body are 32 bits; a label's text has 24 bits of length.
         let body_max = 1 << 30;
         let text_max = model::labels::LABEL_BYTES_MAX;
+        let labels = self.label_limits();
         self.ha_tracker.validate()?;
         check_numbers([
             ("gateway.request-bytes-max", self.sizes().sent_bytes_max, 1, body_max),
@@ -166,21 +168,31 @@ impl Config {
             ("gateway.request-samples-max", self.request_samples_max, 1, body_max),
             ("gateway.in-flight-bytes-max", self.in_flight_bytes_max, 1, 1 << 40),
             ("gateway.series-cache-entries-max", self.series_cache_entries_max, 0, 1 << 31),
-            ("limits.label-names-per-series-max", self.label_names_per_series_max, 1, 1 << 16),
-            ("limits.label-name-bytes-max", self.label_name_bytes_max, 8, text_max),
-            ("limits.label-value-bytes-max", self.label_value_bytes_max, 1, text_max),
+            ("limits.label-names-per-series-max", labels.names_per_series_max, 1, 1 << 16),
+            ("limits.label-name-bytes-max", labels.name_bytes_max, 8, text_max),
+            ("limits.label-value-bytes-max", labels.value_bytes_max, 1, text_max),
             ("limits.histogram-buckets-max", self.histogram_buckets_max, 1, HISTOGRAM_BUCKETS_MAX),
         ])
     }
 
     /// The flags whose default depends on the protocol, with their values for remote write.
     #[must_use]
-    pub fn size_flags(&self) -> [(&'static str, usize); 2] {
+    pub fn size_flags(&self) -> [(&'static str, usize); 5] {
         let sizes = self.sizes();
+        let labels = self.label_limits();
         [
             ("gateway.request-bytes-max", sizes.sent_bytes_max),
             ("gateway.decoded-bytes-max", sizes.decoded_bytes_max),
+            ("limits.label-names-per-series-max", labels.names_per_series_max),
+            ("limits.label-name-bytes-max", labels.name_bytes_max),
+            ("limits.label-value-bytes-max", labels.value_bytes_max),
         ]
+    }
+
+    fn label_limits(&self) -> LabelLimits {
+        let mut limits = TenantLimits::default();
+        self.set_limits(&mut limits);
+        LabelLimits::of(&limits)
     }
 
     /// The limits of all protocols except OTLP.

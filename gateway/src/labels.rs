@@ -8,8 +8,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use chassis::limits::TenantLimits;
 use chassis::limits::drop_rules::DropRules;
+use chassis::limits::{SERIES_BYTES_DEFAULT, SERIES_LABELS_DEFAULT, TenantLimits};
 use model::TenantId;
 use model::labels::{LABEL_BYTES_MAX, METRIC_NAME, is_legacy_name, put_text};
 use model::shard::{Position, position_of};
@@ -29,12 +29,14 @@ const LABELS_SHOWN_MAX: usize = 250;
 /// Characters of a text that is shown in a rejection; Cortex shows as many.
 const SHOWN_CHARS_MAX: usize = 200;
 
-/// What a series may have at most. Cortex' and Mimir's defaults, except for the number of labels.
+/// What a series may have at most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LabelLimits {
     pub(crate) names_per_series_max: usize,
     pub(crate) name_bytes_max: usize,
     pub(crate) value_bytes_max: usize,
+    /// All names and values together.
+    pub(crate) series_bytes_max: usize,
 }
 
 /// One series' labels as they were sent, sorted by name.
@@ -55,9 +57,11 @@ pub(crate) enum InvalidLabels<'a> {
     /// More labels than are allowed.
     TooMany { actual: usize, limit: usize },
     /// A label name longer than is allowed.
-    NameTooLong { name: &'a str, limit: usize },
+    NameTooLong { name: &'a [u8], limit: usize },
     /// A label value longer than is allowed.
-    ValueTooLong { name: &'a str, bytes: usize, limit: usize },
+    ValueTooLong { name: &'a [u8], bytes: usize, limit: usize },
+    /// Names and values that are longer together than is allowed.
+    TooLarge { bytes: usize, limit: usize },
 }
 
 /// One series' labels, fit to be stored: sorted by name, each name once, none empty.
@@ -70,15 +74,32 @@ impl LabelLimits {
         names_per_series_max: 1 << 16,
         name_bytes_max: LABEL_BYTES_MAX,
         value_bytes_max: LABEL_BYTES_MAX,
+        series_bytes_max: usize::MAX,
     };
 
-    /// Those of one tenant.
-    pub(crate) const fn of(limits: &TenantLimits) -> Self {
+    /// The limits of one tenant. Those that it has raised also raise the size of a series, so that the size takes back nothing
+    /// that they allow.
+    pub(crate) fn of(limits: &TenantLimits) -> Self {
         Self {
-            names_per_series_max: limits.max_label_names_per_series,
-            name_bytes_max: limits.max_label_name_length,
-            value_bytes_max: limits.max_label_value_length,
+            names_per_series_max: limits
+                .max_label_names_per_series
+                .unwrap_or(SERIES_LABELS_DEFAULT),
+            name_bytes_max: limits.max_label_name_length.unwrap_or(SERIES_BYTES_DEFAULT),
+            value_bytes_max: limits.max_label_value_length.unwrap_or(SERIES_BYTES_DEFAULT),
+            series_bytes_max: Self::of_target_info(limits)
+                .series_bytes_max
+                .max(SERIES_BYTES_DEFAULT),
         }
+    }
+
+    /// The limits to which a tenant's `target_info` is truncated. Other defaults would change the identity of its series.
+    pub(crate) fn of_target_info(limits: &TenantLimits) -> Self {
+        let names_per_series_max = limits.max_label_names_per_series.unwrap_or(64);
+        let name_bytes_max = limits.max_label_name_length.unwrap_or(1_024);
+        let value_bytes_max = limits.max_label_value_length.unwrap_or(2_048);
+        let label_bytes_max = name_bytes_max.saturating_add(value_bytes_max);
+        let series_bytes_max = names_per_series_max.saturating_mul(label_bytes_max);
+        Self { names_per_series_max, name_bytes_max, value_bytes_max, series_bytes_max }
     }
 }
 
@@ -106,7 +127,8 @@ impl<'a> SentLabels<'a> {
     }
 
     /// Checks them. The order of checks decides which text a series with several faults gets; it is
-    /// Prometheus' (`write_handler.go`): name and characters, then duplicates; then the limits.
+    /// Prometheus' (`write_handler.go`): name and characters, then duplicates; then the limits. Only the
+    /// texts of a series that is too large are not read, because symbols can make them far larger than their request.
     ///
     /// # Errors
     /// Why the series is refused.
@@ -117,6 +139,11 @@ impl<'a> SentLabels<'a> {
         if self.0.len() > LABELS_READ_MAX {
             let (actual, limit) = (self.0.len(), limits.names_per_series_max);
             return Err(InvalidLabels::TooMany { actual, limit });
+        }
+        let bytes: usize = self.stored().map(|(name, value)| name.len() + value.len()).sum();
+        if bytes > limits.series_bytes_max {
+            let too_large = InvalidLabels::TooLarge { bytes, limit: limits.series_bytes_max };
+            return Err(self.exceeded(limits).unwrap_or(too_large));
         }
         let mut labels = SmallVec::with_capacity(self.0.len());
         for (name, value) in &self.0 {
@@ -137,12 +164,21 @@ impl<'a> SentLabels<'a> {
         {
             return Err(InvalidLabels::Duplicate { name });
         }
-        if labels.len() > limits.names_per_series_max {
-            let (actual, limit) = (labels.len(), limits.names_per_series_max);
-            return Err(InvalidLabels::TooMany { actual, limit });
+        self.exceeded(limits).map_or(Ok(CheckedLabels(labels)), Err)
+    }
+
+    /// The labels that have a value.
+    fn stored(&self) -> impl Iterator<Item = SentLabel<'a>> {
+        self.0.iter().copied().filter(|(_, value)| !value.is_empty())
+    }
+
+    /// The limit on the number of labels, or on one of them, that the series exceeds.
+    fn exceeded(&self, limits: &LabelLimits) -> Option<InvalidLabels<'a>> {
+        let actual = self.stored().count();
+        if actual > limits.names_per_series_max {
+            return Some(InvalidLabels::TooMany { actual, limit: limits.names_per_series_max });
         }
-        let too_long = labels.iter().find_map(|label| refuse_long(*label, limits));
-        too_long.map_or(Ok(CheckedLabels(labels)), Err)
+        self.stored().find_map(|label| refuse_long(label, limits))
     }
 
     /// The index of the rule that drops the series. Rules come before the tenant's label limits, so that dropping a series
@@ -170,15 +206,20 @@ impl<'a> SentLabels<'a> {
             InvalidLabels::ValueTooLong { name, bytes, limit } => {
                 self.describe_long("value", name, *bytes, *limit)
             }
+            InvalidLabels::TooLarge { bytes, limit } => {
+                format!(
+                    "labels of a series are too large (actual: {bytes} bytes, limit: {limit}) series: {self}"
+                )
+            }
         }
     }
 
-    fn describe_long(&self, kind: &str, name: &str, actual: usize, limit: usize) -> String {
+    fn describe_long(&self, kind: &str, name: &[u8], actual: usize, limit: usize) -> String {
         let is_metric =
             |(name, value): &&SentLabel<'_>| *name == METRIC_NAME.as_bytes() && !value.is_empty();
         let metric = self.0.iter().find(is_metric);
         let metric = shown(metric.map_or(&[][..], |(_, value)| value));
-        let name = shown(name.as_bytes());
+        let name = shown(name);
         format!(
             "label {kind} too long for metric (actual: {actual}, limit: {limit}) metric: \
              {metric:?} label name: {name:?}"
@@ -188,8 +229,8 @@ impl<'a> SentLabels<'a> {
     /// Truncates long values, and removes labels with long names or beyond the size of the largest series that `limits` allow.
     /// The labels that identify a target stay unchanged. Returns the name of the first label that was affected.
     pub(crate) fn truncate(&mut self, limits: &LabelLimits) -> Option<&'a [u8]> {
-        let LabelLimits { names_per_series_max, name_bytes_max, value_bytes_max } = *limits;
-        let mut free_bytes = names_per_series_max.saturating_mul(name_bytes_max + value_bytes_max);
+        let LabelLimits { name_bytes_max, value_bytes_max, .. } = *limits;
+        let mut free_bytes = limits.series_bytes_max;
         let mut first = None;
         self.0.retain(|label| {
             let (name, value) = *label;
@@ -260,6 +301,7 @@ impl InvalidLabels<'_> {
             Self::TooMany { .. } => Reason::TooManyLabels,
             Self::NameTooLong { .. } => Reason::LabelNameTooLong,
             Self::ValueTooLong { .. } => Reason::LabelValueTooLong,
+            Self::TooLarge { .. } => Reason::SeriesTooLarge,
         }
     }
 }
@@ -280,7 +322,7 @@ impl CheckedLabels<'_> {
     }
 }
 
-fn refuse_long<'a>(label: (&'a str, &'a str), limits: &LabelLimits) -> Option<InvalidLabels<'a>> {
+fn refuse_long<'a>(label: SentLabel<'a>, limits: &LabelLimits) -> Option<InvalidLabels<'a>> {
     let (name, value) = label;
     let (limit, value_limit) = (limits.name_bytes_max, limits.value_bytes_max);
     if name.len() > limit {

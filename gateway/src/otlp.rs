@@ -54,6 +54,7 @@ pub(crate) struct OtlpSource<'a> {
     body: &'a [u8],
     options: &'a Options,
     resources: SentResources<'a>,
+    /// The limits to which `target_info` is truncated.
     label_limits: LabelLimits,
     /// The first label of a `target_info` that exceeded the limits.
     truncated_label: OnceLock<String>,

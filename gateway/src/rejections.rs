@@ -28,7 +28,7 @@ pub(crate) enum Reason {
     LabelNameTooLong,
     /// A value longer than `--limits.label-value-bytes-max`.
     LabelValueTooLong,
-    /// A series whose labels alone are more than a partition's log can take.
+    /// A series whose labels together exceed their limit, or what a partition's log can take.
     SeriesTooLarge,
     /// A series of remote write 2.0 with neither samples nor histograms.
     NoSamples,
@@ -108,6 +108,7 @@ impl Reason {
             Self::TooManyLabels
                 | Self::LabelNameTooLong
                 | Self::LabelValueTooLong
+                | Self::SeriesTooLarge
                 | Self::TooManyBuckets
                 | Self::Ingester(RejectReason::SeriesLimit)
         )

@@ -67,6 +67,9 @@ pub(crate) enum DecodeError {
     /// More symbols than memory is taken for.
     #[error("request has more than {limit} symbols; send smaller requests")]
     TooManySymbols { limit: usize },
+    /// Its series repeat more symbols than memory is taken for.
+    #[error("request expands to more than {limit} bytes; send smaller requests, or shorter labels")]
+    Expanded { limit: usize },
     /// More samples, histograms and exemplars than one request may have.
     #[error(
         "request has more than {limit} samples, the limit of --gateway.request-samples-max; \
@@ -83,9 +86,9 @@ impl From<DecodeError> for Failure {
             DecodeError::Protobuf(_) | DecodeError::ProtobufV2(_) | DecodeError::Symbols { .. } => {
                 "err-varve-not-a-write-request"
             }
-            DecodeError::TooManySamples { .. } | DecodeError::TooManySymbols { .. } => {
-                "err-varve-too-many-samples"
-            }
+            DecodeError::TooManySamples { .. }
+            | DecodeError::TooManySymbols { .. }
+            | DecodeError::Expanded { .. } => "err-varve-too-many-samples",
         };
         Self::new(FailureKind::Invalid, id, error.to_string())
     }

@@ -15,6 +15,7 @@ use proto::remote_write::{Label, Sample, TimeSeries, WriteRequest};
 use testkit::clock::this_second_ms;
 use testkit::http::HttpResponse;
 use testkit::samples::snappy;
+use testkit::trio::form;
 use testkit::varve::Varve;
 
 use series::{Buckets, Series, histogram, labels, request};
@@ -26,6 +27,8 @@ const VERSION_2: &str = "Content-Encoding: snappy\r\n\
 
 /// Headers of remote write 1.0, as far as the suite sends any.
 const VERSION_1: &str = "Content-Encoding: snappy\r\nContent-Type: application/x-protobuf\r\n";
+
+const OTLP: &str = "Content-Type: application/x-protobuf\r\n";
 
 /// Between the times of two requests, so that those that are alike have samples of their own.
 const TICK_MS: i64 = 10;
@@ -167,4 +170,72 @@ fn exemplars_without_samples_are_stored_and_counted() {
             assert_eq!(reading::check(&node, entry, now_ms), Ok(()));
         }
     }
+}
+
+/// Writes a container metric with 115 node labels, and the widest and the largest series, by every protocol.
+fn assert_wide_series_are_stored(writer: &Varve, reader: &Varve) {
+    let now_ms = this_second_ms();
+    for (count, value_bytes) in [(115, 20), (1_022, 240), (1, 250 << 10)] {
+        let value = "x".repeat(value_bytes);
+        let names: Vec<String> = (0..count).map(|i| format!("node_{i:04}")).collect();
+        let metric = format!("container_cpu_{count}");
+        let pairs = |protocol| {
+            let wide = names.iter().map(|name| (name.as_str(), value.as_str()));
+            let pairs = [("__name__", metric.as_str()), ("by", protocol)].into_iter().chain(wide);
+            pairs.collect::<Vec<_>>()
+        };
+        let list = |quote: &str, separator: &str| {
+            let pairs = names.iter().map(|name| format!("{name}={quote}{value}{quote}"));
+            pairs.collect::<Vec<_>>().join(separator)
+        };
+        let version_1 = testkit::samples::series(&pairs("v1"), [now_ms]);
+        assert_eq!(writer.write(vec![version_1]), (204, String::new()));
+        let version_2 = snappy(&request(&[Series::float(&pairs("v2"), 1.0)], now_ms));
+        let point =
+            format!("gauge name:{metric}\npoint t:{now_ms} int:1 by=otlp {}", list("", " "));
+        let line = format!("{metric},by=influx,{} value=1 {now_ms}000000\n", list("", ","));
+        let text = format!("{metric}{{by=\"text\",{}}} 1 {now_ms}\n", list("\"", ","));
+        for (path, headers, body) in [
+            ("/api/v1/write", VERSION_2, version_2),
+            ("/v1/metrics", OTLP, testkit::otlp::request(&point)),
+            ("/api/v2/write", "", line.into_bytes()),
+            ("/api/v1/import/prometheus", "", text.into_bytes()),
+        ] {
+            let answer = writer.request(&format!("POST {path}"), headers, &body);
+            assert_eq!((answer.status / 100, answer.text()), (2, String::new()), "{path}");
+        }
+        let stored = reader.client().vector(&metric, now_ms).expect("an answer");
+        let sizes: Vec<usize> = stored.iter().map(|series| series.metric.len()).collect();
+        assert_eq!(sizes, [count + 2; 5]);
+    }
+}
+
+/// Sends an exponential histogram point with 20 exemplars in the order of an SDK's reservoir.
+fn assert_unsorted_exemplars_are_stored(writer: &Varve, reader: &Varve) {
+    let now_ms = this_second_ms();
+    let exemplar = |i: i64| format!("\nexemplar t:{} int:{i} trace:{i}", now_ms - i * 7 % 10);
+    let exemplars: Vec<String> = (1..=20).map(exemplar).collect();
+    let text = format!("exponential name:latency\npoint t:{now_ms}{}", exemplars.concat());
+    assert_eq!(
+        writer.request("POST /v1/metrics", OTLP, &testkit::otlp::request(&text)).status,
+        200
+    );
+    let found = reader.json("/api/v1/query_exemplars?query=latency").to_string();
+    assert_eq!(found.matches("trace_id").count(), 20, "{found}");
+}
+
+#[test]
+fn one_node_stores_wide_series_and_unsorted_exemplars() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let node = Varve::new(folder.path()).started();
+    assert_wide_series_are_stored(&node, &node);
+    assert_unsorted_exemplars_are_stored(&node, &node);
+}
+
+#[test]
+fn three_nodes_store_wide_series_and_unsorted_exemplars() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let nodes = form(folder.path(), &[]);
+    assert_wide_series_are_stored(&nodes[0], &nodes[1]);
+    assert_unsorted_exemplars_are_stored(&nodes[1], &nodes[2]);
 }

@@ -33,6 +33,12 @@ use self::drop_rules::DropRules;
 /// The most buckets that a native histogram may ever have: a chunk has room for as many on each side.
 pub const HISTOGRAM_BUCKETS_MAX: usize = BUCKETS_MAX / 2;
 
+/// The most labels of a series, unless a limit is set.
+pub const SERIES_LABELS_DEFAULT: usize = 1_024;
+
+/// The most bytes of a series' label names and values, and so of each one, unless a limit is set.
+pub const SERIES_BYTES_DEFAULT: usize = 256 << 10;
+
 /// The limits of all tenants. Clones are the same.
 #[derive(Clone, Default)]
 pub struct LimitsWatch {
@@ -108,11 +114,14 @@ tenant_limits! {
     /// The label that tells them apart. It is not stored.
     ha_replica_label: String = "__replica__".to_owned(),
     /// Labels of a series, with the metric name.
-    max_label_names_per_series: usize = 64,
+    #[serde(serialize_with = "default_if_unset::<_, SERIES_LABELS_DEFAULT>")]
+    max_label_names_per_series: Option<usize> = None,
     /// Bytes of a label's name.
-    max_label_name_length: usize = 1_024,
+    #[serde(serialize_with = "default_if_unset::<_, SERIES_BYTES_DEFAULT>")]
+    max_label_name_length: Option<usize> = None,
     /// Bytes of a label's value.
-    max_label_value_length: usize = 2_048,
+    #[serde(serialize_with = "default_if_unset::<_, SERIES_BYTES_DEFAULT>")]
+    max_label_value_length: Option<usize> = None,
     /// Buckets of a native histogram, positive and negative together.
     max_native_histogram_buckets: usize = 8_192,
     /// Series in the whole cluster.
@@ -166,6 +175,14 @@ fn zero_if_unset<S: serde::Serializer>(period: &Option<Period>, out: S) -> Resul
     period.unwrap_or(Period { ms: 0 }).serialize(out)
 }
 
+/// Clients of `/api/v1/user_limits` expect the label limit that is in effect.
+fn default_if_unset<S: serde::Serializer, const DEFAULT: usize>(
+    limit: &Option<usize>,
+    out: S,
+) -> Result<S::Ok, S::Error> {
+    limit.unwrap_or(DEFAULT).serialize(out)
+}
+
 impl TenantLimits {
     /// The most buckets of a native histogram.
     #[must_use]
@@ -190,7 +207,7 @@ impl TenantLimits {
             ("max_label_name_length", self.max_label_name_length, 8, LABEL_BYTES_MAX),
             ("max_label_value_length", self.max_label_value_length, 1, LABEL_BYTES_MAX),
         ] {
-            if !(min..=max).contains(&value) {
+            if let Some(value) = value.filter(|value| !(min..=max).contains(value)) {
                 return Err(format!("{name} is {value}, it must be between {min} and {max}"));
             }
         }
@@ -283,6 +300,12 @@ impl LimitValue for usize {
     fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
         let Count(count) = map.next_value()?;
         Ok(Self::try_from(count).unwrap_or(Self::MAX))
+    }
+}
+
+impl LimitValue for Option<usize> {
+    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
+        usize::read(map).map(Some)
     }
 }
 

@@ -149,7 +149,7 @@ async fn a_rejected_sample_takes_no_other_with_it() {
         (3, histogram("{{schema:0 count:4 sum:1 buckets:[1 1 1 1]}}")),
         (4, histogram("{{schema:0 count:3 sum:1 buckets:[1 1 1]}}")),
     ];
-    let long = Labels::from_pairs([("__name__", "b"), ("text", &"x".repeat(3_000))]);
+    let long = Labels::from_pairs([("__name__", "b"), ("text", &"x".repeat(300_000))]);
     let list = [
         one(Labels::from_pairs([("job", "a")]), &[(1, 1.0), (2, 1.0)]),
         named("a", &[(1, 5.0), (2, 5.0)]),
@@ -185,7 +185,7 @@ async fn a_rejected_sample_takes_no_other_with_it() {
 
 #[tokio::test]
 async fn the_limit_on_label_names_applies() {
-    let names = (0..64).map(|i| format!("label_{i}")).chain(["__name__".to_owned()]);
+    let names = (0..1_024).map(|i| format!("label_{i}")).chain(["__name__".to_owned()]);
     let wide = one(Labels::from_pairs(names.map(|name| (name, "a"))), &[(1, 1.0)]);
     let appended = Bench::new(1).append(&[wide]).await.unwrap();
     assert_eq!(appended.rejected.values().sum::<u64>(), 1);

@@ -18,12 +18,16 @@ use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, offset32};
 use crate::labels::{LabelLimits, SentLabels};
 use crate::origins::{CacheKey, Subject};
 use crate::rejections::{Reason, Rejections};
-use crate::remote_write::Reserve;
+use crate::remote_write::{DecodeError, Reserve};
 use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
 use crate::warnings::Warning;
 
 /// Batches between two moments at which other requests may run: some 5 ms of work.
 const BATCHES_AT_ONCE: u32 = 16;
+
+/// New series with more bytes of labels are charged one by one. Remote write 2.0 can repeat a long symbol in each series of a
+/// batch, at a few bytes each.
+const WIDE_SERIES_BYTES: usize = 4 << 10;
 
 /// The largest number of remote write's `MetricType`; others become 0, `unknown`.
 const METADATA_KIND_MAX: u8 = 7;
@@ -84,13 +88,20 @@ impl Sharder<'_> {
         source.rewind();
         buffers.start(self.tenant, self.routes.partitions.len());
         let (mut outcome, mut reserved_bytes) = (WriteOutcome::default(), 0);
-        for n in 1_u32.. {
-            let more = self.take_batch(source, buffers, &mut outcome)?;
-            let held_bytes = buffers.held_bytes();
+        let limit = source.expanded_bytes_max();
+        let mut cover = |held_bytes: usize| -> Result<(), Failure> {
+            if held_bytes > limit {
+                return Err(DecodeError::Expanded { limit }.into());
+            }
             if held_bytes > reserved_bytes {
                 reserve(held_bytes - reserved_bytes)?;
                 reserved_bytes = held_bytes;
             }
+            Ok(())
+        };
+        for n in 1_u32.. {
+            let more = self.take_batch(source, buffers, &mut outcome, &mut cover)?;
+            cover(buffers.held_bytes())?;
             if !more {
                 break;
             }
@@ -101,19 +112,20 @@ impl Sharder<'_> {
         Ok(outcome)
     }
 
-    /// Takes one batch; says whether there may be more.
+    /// Takes one batch, and returns whether there may be more. `cover` gets the size of all frames after each wide series.
     pub(crate) fn take_batch(
         &self,
         source: &mut dyn BatchSource,
         buffers: &mut PartitionBuffers,
         outcome: &mut WriteOutcome,
+        cover: Reserve<'_>,
     ) -> Result<bool, Failure> {
         let batch = &mut buffers.batch;
         let more = source.next_batch(&self.cache, batch, &mut outcome.rejections)?;
         buffers.cache_hits += batch.known as u64;
         buffers.cache_misses += (batch.series.len() - batch.known) as u64;
         outcome.count(batch);
-        self.shard(source, buffers, outcome)?;
+        self.shard(source, buffers, outcome, cover)?;
         Ok(more)
     }
 
@@ -122,6 +134,7 @@ impl Sharder<'_> {
         source: &dyn BatchSource,
         buffers: &mut PartitionBuffers,
         outcome: &mut WriteOutcome,
+        cover: Reserve<'_>,
     ) -> Result<(), Failure> {
         let WriteOutcome { rejections, dropped, warnings, .. } = outcome;
         let PartitionBuffers {
@@ -165,6 +178,9 @@ impl Sharder<'_> {
             }
             let new = NewSeries { fingerprint, labels: sent, data };
             self.add_new(&new, partitions, labels, &mut writer, (warnings, displaced))?;
+            if labels.len() > WIDE_SERIES_BYTES {
+                cover(partitions.iter().map(PartitionBuffer::held_bytes).sum())?;
+            }
         }
         for partition in partitions {
             partition.close_if_full();
@@ -185,6 +201,7 @@ impl Sharder<'_> {
         if data.series.is_generated && !writer.source.uses_reserve() {
             // `target_info` has a label for each resource attribute. Its source limits their total size.
             limits.names_per_series_max = LabelLimits::STORABLE.names_per_series_max;
+            limits.series_bytes_max = LabelLimits::STORABLE.series_bytes_max;
         }
         let labels = match sent.check(&limits) {
             Ok(labels) => labels,

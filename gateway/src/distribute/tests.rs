@@ -2,6 +2,8 @@
 
 mod deltas;
 mod drop_rules;
+mod exemplars;
+mod label_limits;
 mod spelling;
 
 use chassis::limits::TenantLimits;
@@ -201,7 +203,8 @@ async fn a_huge_series_is_cut_into_frames_in_its_own_order() {
 #[tokio::test]
 async fn a_series_that_no_log_entry_has_room_for_is_refused_by_itself() {
     const MIB: usize = 1 << 20;
-    let limits = TenantLimits { max_label_value_length: 16 * MIB - 1, ..TenantLimits::default() };
+    let limits =
+        TenantLimits { max_label_value_length: Some(16 * MIB - 1), ..TenantLimits::default() };
     let mut bench = Bench::with_limits(1, limits);
     let long = |name, mib: usize| {
         series(&[("__name__", name), ("text", &"x".repeat(mib * MIB))], &[(1, 1.0)])

@@ -69,6 +69,10 @@ impl BatchSource for WithoutReplicaLabel<'_> {
         self.source.text(at)
     }
 
+    fn expanded_bytes_max(&self) -> usize {
+        self.source.expanded_bytes_max()
+    }
+
     fn covered_ms(&self) -> Option<TimestampMs> {
         self.covered_ms
     }

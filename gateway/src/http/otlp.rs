@@ -98,7 +98,7 @@ impl WriteApi {
         let (tenant, body, partitions, lease) = received.parts();
         let limits = self.request_limits(tenant);
         let options = self.otlp_options.get();
-        let label_limits = LabelLimits::of(&self.distributor.limits().of(tenant));
+        let label_limits = LabelLimits::of_target_info(&self.distributor.limits().of(tenant));
         let mut source =
             OtlpSource::new(body, &options, limits, label_limits, &self.recent_metadata);
         let mut outcome = self.distribute(tenant, &mut source, partitions, lease).await?;

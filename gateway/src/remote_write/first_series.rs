@@ -11,9 +11,9 @@ use crate::labels::SentLabel;
 /// Labels for which no memory is taken.
 const USUAL_LABELS: usize = 24;
 
-/// A series with more labels is looked at no further: no memory is reserved for this look, and a series with so many is
-/// refused when it is stored.
-const LABELS_MAX: usize = 1_024;
+/// A series with more labels is not read, because no memory is reserved for this. It exceeds the default limit, toward which
+/// the replica label and empty labels do not count.
+const LABELS_MAX: usize = 2 * chassis::limits::SERIES_LABELS_DEFAULT;
 
 /// The first series of a request, as it was sent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -19,8 +19,7 @@ use crate::series_cache::{Fingerprint, SeriesCache};
 
 const SAMPLES_MAX: usize = 10_000;
 const REQUEST: RequestLimits = RequestLimits { samples_max: SAMPLES_MAX, buckets_max: 160 };
-const LIMITS: LabelLimits =
-    LabelLimits { names_per_series_max: 64, name_bytes_max: 1_024, value_bytes_max: 2_048 };
+const LIMITS: LabelLimits = LabelLimits::STORABLE;
 
 /// Labels, name and value.
 type Pairs = Vec<(String, String)>;

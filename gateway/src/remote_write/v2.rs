@@ -39,6 +39,11 @@ use symbols::{Refs, SymbolTable};
 /// `MetricType`s whose families have several metrics each: histogram, gauge histogram, summary.
 const COMPOUND_KINDS: std::ops::RangeInclusive<u64> = 3..=5;
 
+/// A request may expand to this size, plus [`EXPANSION`] times its own. Each new series has a copy of its symbols, so the size
+/// of the body does not bound its frames.
+const EXPANDED_BYTES: usize = 256 << 20;
+const EXPANSION: usize = 8;
+
 /// A decompressed request, and how far it has been read.
 #[derive(Debug)]
 pub(crate) struct DecoderV2<'a> {
@@ -355,6 +360,10 @@ impl BatchSource for DecoderV2<'_> {
 
     fn text(&self, at: ByteRange) -> &[u8] {
         at.of(self.body)
+    }
+
+    fn expanded_bytes_max(&self) -> usize {
+        EXPANDED_BYTES + EXPANSION * self.body.len()
     }
 }
 

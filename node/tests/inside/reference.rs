@@ -104,7 +104,7 @@ fn metrics_are_documented_and_promtool_finds_no_fault() {
             assert_eq!(send(&address.to_string(), &unfinished).status, 400);
             // The first one has no name, and the other one a name that is too long.
             post(address, "/api/v1/write", &series("a", "b"));
-            post(address, "/api/v1/write", &series("__name__", &"b".repeat(3_000)));
+            post(address, "/api/v1/write", &series("__name__", &"b".repeat(300_000)));
             let has_scraped = || {
                 let text = get(address, "/metrics");
                 let is_there = SCRAPED_METRICS.iter().all(|name| text.contains(name));

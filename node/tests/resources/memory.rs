@@ -95,7 +95,7 @@ fn only_the_target_that_lost_series_has_an_error() {
         .with_variable("VARVE_LIMITS_FILE", &limits.display().to_string())
         .with_variable("VARVE_INGESTER_PARTITIONS", "1");
     let many: Vec<_> = (0..50).map(|i| format!("many{{i=\"{i}\"}} 1\n")).collect();
-    let long = format!("long{{l=\"{}\"}} 1\n", "x".repeat(3_000));
+    let long = format!("long{{l=\"{}\"}} 1\n", "x".repeat(300_000));
     let pages = [many.concat(), long].map(|text| ServedPage::new("200 OK", TEXT, &text));
     let (mut node, targets) = scraping(node, pages.into());
     node.start();

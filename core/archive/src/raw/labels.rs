@@ -12,6 +12,9 @@ use crate::delta::is_column_name;
 /// The most label columns of a table. Readers pay for each one, in every file, whether they ask for it or not.
 pub const LABEL_COLUMNS_MAX: usize = 128;
 
+/// Longer label names get no column, because a column's name is repeated in every file and stays in the table forever.
+const COLUMN_NAME_BYTES_MAX: usize = 1_024;
+
 /// The column of the labels that have none of their own.
 pub(super) const LABELS_REST: &str = "labels_rest";
 
@@ -102,7 +105,10 @@ impl LabelColumns {
             if self.0.len() >= LABEL_COLUMNS_MAX {
                 break;
             }
-            if is_column_name(name) && taken.insert(name.to_lowercase()) {
+            if name.len() <= COLUMN_NAME_BYTES_MAX
+                && is_column_name(name)
+                && taken.insert(name.to_lowercase())
+            {
                 self.0.push(Arc::from(name));
             }
         }
@@ -173,7 +179,7 @@ mod tests {
     #[test]
     fn a_table_keeps_its_columns_and_takes_no_more_than_the_most() {
         let mut columns = LabelColumns::default();
-        columns.grow([("old", 1)]);
+        columns.grow([("old", 1), (&*"x".repeat(COLUMN_NAME_BYTES_MAX + 1), 1)]);
         let names: Vec<String> = (0..3_000).map(|i| format!("label_{i:04}")).collect();
         columns.grow(names.iter().map(|name| (name.as_str(), 2)));
         assert_eq!(columns.names().len(), LABEL_COLUMNS_MAX);

@@ -53,7 +53,7 @@ async fn resending_labels_neither_stores_nor_recounts_dropped_samples() {
 async fn a_dropped_series_may_have_histograms_and_exceed_label_limits() {
     let mut bench = Bench::new(1);
     set_rules(&bench, &[DROP_UP]);
-    let mut long = series(&[("__name__", "up"), ("long", &"x".repeat(3_000))], &[(1, 1.0)]);
+    let mut long = series(&[("__name__", "up"), ("long", &"x".repeat(300_000))], &[(1, 1.0)]);
     long.histograms = vec![latency(1, 11)];
     let timeseries = vec![long, series(&[("__name__", "kept")], &[(2, 2.0)])];
     let outcome = bench.write(&WriteRequest { timeseries, metadata: vec![] }).await.unwrap();

@@ -274,3 +274,19 @@ async fn a_long_series_is_decoded_only_after_its_memory_is_reserved() {
         assert_eq!(bench.partitions.stored().len(), 60_002, "{version:?}");
     }
 }
+
+#[tokio::test]
+async fn a_long_symbol_cannot_expand_a_request_without_bound() {
+    let symbols = ["", "__name__", "m", "long", &"x".repeat(250 << 10), "i"].map(str::to_owned);
+    let symbols = symbols.into_iter().chain((0..1_100).map(|i| i.to_string())).collect();
+    let one = |i: u32| TimeSeries {
+        labels_refs: vec![1, 2, 3, 4, 5, 6 + i],
+        samples: vec![Sample::default()],
+        ..TimeSeries::default()
+    };
+    let request = Request { symbols, timeseries: (0..1_100).map(one).collect() };
+    let mut bench = Bench::new();
+    let failure = bench.write(Version::V2, &request.encode_to_vec()).await.unwrap_err();
+    assert_eq!((failure.kind, failure.id), (FailureKind::Invalid, "err-varve-too-many-samples"));
+    assert_eq!(bench.partitions.traffic(), (0, 0));
+}

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::samples::{RowSeries, SampleRow, TargetSamples};
 use crate::append::checked;
 use crate::distribute::Distributor;
-use crate::rejections::{InvalidHistogram, Reason, Rejections};
+use crate::rejections::{InvalidHistogram, Rejections};
 
 /// Separates the limit in an ingester's message from an example series, which may belong to another target. Released ingesters
 /// send both in one text.
@@ -43,8 +43,7 @@ impl StorageLoss {
 
 /// Describes the limit to which a write has lost samples; `None` if it has lost none to a limit.
 pub(super) fn exceeded_limit(rejections: &Rejections) -> Option<String> {
-    let is_limit = |reason: &Reason| reason.is_limit() || *reason == Reason::SeriesTooLarge;
-    let reason = rejections.by_reason().map(|(reason, _)| reason).find(is_limit)?;
+    let reason = rejections.by_reason().map(|(reason, _)| reason).find(|it| it.is_limit())?;
     let first = rejections.first().filter(|first| first.reason == reason);
     Some(match first.and_then(|first| first.text.split_once(EXAMPLE_MARK)) {
         Some((limit, _)) => format!("{limit} ({})", reason.id()),
