@@ -3,8 +3,9 @@
 use std::fmt;
 
 use config::SeriesSetting;
+use model::matcher::RegexBudget;
 use model::{MatchOp, Matcher, TenantId};
-use promql::parse::parse_match;
+use promql::parse::parse_match_within;
 
 use super::{KEPT_SETS_MAX, Reason, RetentionError, SELECTOR_BYTES_MAX, SELECTORS_MAX};
 
@@ -54,8 +55,10 @@ impl ChosenSeries {
             Some(selector) if selector.len() > SELECTOR_BYTES_MAX => {
                 return Err(Reason::Long { bytes: selector.len() });
             }
-            Some(selector) => parse_match(selector)
-                .map_err(|error| Reason::Selector { selector: selector.to_owned(), error })?,
+            Some(selector) => {
+                parse_match_within(selector, &mut RegexBudget::default().for_storage())
+                    .map_err(|error| Reason::Selector { selector: selector.to_owned(), error })?
+            }
         };
         Ok(Self { tenant, matchers })
     }

@@ -5,17 +5,23 @@
 //! each up instead of testing all that it has.
 
 mod automaton;
+mod budget;
 mod dialect;
 mod go_regex;
+mod lists;
 mod value_set;
 
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-use automaton::Automaton;
+use automaton::{Automaton, CACHED_BYTES_MAX};
+pub use budget::{RegexBudget, RunSlow, large_regex_bytes};
 pub use go_regex::{GoCaptures, GoRegex, GoSearch, GoTemplate};
+use lists::ListRegex;
 use regex::{Regex, RegexBuilder};
 use value_set::ValueSet;
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::Labels;
 
@@ -46,12 +52,16 @@ pub struct Matcher {
 enum ValueRegex {
     /// A list of values, however long.
     Set(Arc<ValueSet>),
+    /// Long lists with other text around them.
+    Lists(Arc<ListRegex>),
     /// Anything else, compiled and anchored.
     Automaton {
         /// A text with which every match begins.
         prefix: Box<str>,
         automaton: Automaton,
     },
+    /// A slow expression, with its results for some values by their hashes.
+    Tested(Arc<(Self, HashMap<u128, bool>)>),
 }
 
 /// Why a matcher cannot be built.
@@ -64,8 +74,14 @@ pub struct MatcherError {
     pub is_too_large: bool,
 }
 
-/// The largest compiled regular expression of a query, in bytes.
+/// The largest automaton, in bytes. Release 0.5.0 reads stored matchers with this limit.
 const REGEX_BYTES_MAX: usize = 1 << 20;
+
+/// The most characters of an expression that an error quotes.
+const QUOTED_CHARS_MAX: usize = 100;
+
+/// The most dots, classes and escapes with which a DFA stays small. Each can double its states.
+const QUICK_CLASSES_MAX: usize = 10;
 
 impl MatchOp {
     /// All of them.
@@ -84,7 +100,7 @@ impl MatchOp {
 }
 
 impl Matcher {
-    /// A matcher; compiles the expression when `op` is a regex one.
+    /// A matcher; compiles the expression when `op` is a regex one. Requests use a [`RegexBudget`] instead.
     ///
     /// # Errors
     /// When the expression does not compile or its automaton exceeds 1 MiB.
@@ -181,7 +197,7 @@ impl Matcher {
         match &self.regex {
             None => Some(std::slice::from_ref(&self.value)),
             Some(ValueRegex::Set(set)) => set.members(),
-            Some(ValueRegex::Automaton { .. }) => None,
+            Some(_) => None,
         }
     }
 
@@ -194,10 +210,50 @@ impl Matcher {
         }
     }
 
-    /// Whether it has a large automaton, which can take long even for one value.
+    /// Whether it has a large automaton or long lists in one, which can take long even for one value.
     #[must_use]
     pub const fn is_expensive(&self) -> bool {
-        matches!(&self.regex, Some(ValueRegex::Automaton { automaton, .. }) if automaton.is_large)
+        match &self.regex {
+            Some(ValueRegex::Automaton { automaton, .. }) => automaton.is_large,
+            Some(ValueRegex::Lists(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// Whether it is expensive, or has an automaton whose DFA may outgrow its cache, as that of `.*a.{20}` does.
+    #[must_use]
+    pub fn may_be_slow(&self) -> bool {
+        let has_many_classes = || {
+            self.value.contains('{')
+                || self.value.matches(['.', '[', '\\']).count() > QUICK_CLASSES_MAX
+        };
+        let is_automaton = matches!(self.regex, Some(ValueRegex::Automaton { .. }));
+        self.is_expensive() || is_automaton && has_many_classes()
+    }
+
+    /// An equal matcher that has tested `values` already, and only looks them up.
+    #[must_use]
+    pub fn with_results_for<'a>(&self, values: impl Iterator<Item = &'a str>) -> Self {
+        let tested = self.regex.clone().map(|regex| {
+            let mut results = HashMap::new();
+            for value in values {
+                results.entry(xxh3_128(value.as_bytes())).or_insert_with(|| regex.is_match(value));
+            }
+            ValueRegex::Tested(Arc::new((regex, results)))
+        });
+        Self { regex: tested, ..self.clone() }
+    }
+
+    /// The memory of its compiled expression; 0 if that is small.
+    fn large_bytes(&self) -> usize {
+        let bytes = match &self.regex {
+            Some(ValueRegex::Set(set)) => set.bytes,
+            Some(ValueRegex::Lists(lists)) => lists.bytes(),
+            // The library does not report the size.
+            _ if self.is_expensive() => REGEX_BYTES_MAX,
+            _ => 0,
+        };
+        if bytes > CACHED_BYTES_MAX { bytes } else { 0 }
     }
 }
 
@@ -242,9 +298,24 @@ pub fn quote_meta(text: &str) -> String {
 
 impl ValueRegex {
     fn new(text: &str, bytes_max: usize) -> Result<Self, MatcherError> {
+        match ValueSet::read(text) {
+            Some(set) => Ok(Self::Set(Arc::new(set))),
+            None => Self::automaton(text, bytes_max),
+        }
+    }
+
+    /// As [`Self::new`], but keeps long lists out of the automaton.
+    fn with_lists(text: &str) -> Result<Self, MatcherError> {
         if let Some(set) = ValueSet::read(text) {
             return Ok(Self::Set(Arc::new(set)));
         }
+        match ListRegex::new(text)? {
+            Some(lists) => Ok(Self::Lists(Arc::new(lists))),
+            None => Self::automaton(text, REGEX_BYTES_MAX),
+        }
+    }
+
+    fn automaton(text: &str, bytes_max: usize) -> Result<Self, MatcherError> {
         let automaton = Automaton::new(text, bytes_max)?;
         Ok(Self::Automaton { prefix: prefix(text).into(), automaton })
     }
@@ -252,6 +323,12 @@ impl ValueRegex {
     fn is_match(&self, value: &str) -> bool {
         match self {
             Self::Set(set) => set.contains(value),
+            Self::Lists(lists) => lists.is_match(value),
+            Self::Tested(tested) => {
+                let (regex, results) = &**tested;
+                let known = results.get(&xxh3_128(value.as_bytes()));
+                known.copied().unwrap_or_else(|| regex.is_match(value))
+            }
             Self::Automaton { prefix, automaton } => {
                 value.starts_with(&**prefix) && automaton.regex.is_match(value)
             }
@@ -280,17 +357,20 @@ fn compile_as(
     let ours = dialect::translate(text)
         .map_err(|message| MatcherError { message, is_too_large: false })?;
     let compiled = RegexBuilder::new(&wrap(&ours)).size_limit(bytes_max).build();
-    compiled.map_err(|error| MatcherError {
-        message: format!("{}: `{text}`", reason(&error)),
-        is_too_large: matches!(error, regex::Error::CompiledTooBig(_)),
+    compiled.map_err(|error| match error {
+        regex::Error::CompiledTooBig(bytes_max) => too_large(bytes_max, text),
+        error => invalid(&error, text),
     })
 }
 
-/// Why our compiler does not take what Go's does.
-fn reason(error: &regex::Error) -> String {
-    if let regex::Error::CompiledTooBig(bytes_max) = error {
-        return format!("Compiled regex exceeds size limit of {bytes_max} bytes");
-    }
+fn too_large(bytes_max: usize, text: &str) -> MatcherError {
+    let reason = format!("Compiled regex exceeds size limit of {bytes_max} bytes");
+    let remedy = "use fewer alternatives or smaller repetition counts, or `.+` for all values";
+    MatcherError { message: format!("{}; {remedy}", refusal(&reason, text)), is_too_large: true }
+}
+
+/// The error for an expression that Go's compiler may accept, but ours does not.
+fn invalid(error: &dyn fmt::Display, text: &str) -> MatcherError {
     // It draws the expression, and says what is wrong in the last line.
     let picture = error.to_string();
     let last = picture.lines().last().unwrap_or_default().trim_start_matches("error: ");
@@ -299,123 +379,14 @@ fn reason(error: &regex::Error) -> String {
         ("Unicode property", "invalid character class range"),
     ];
     let known = known.into_iter().find(|(ours, _)| last.starts_with(*ours));
-    known.map_or(last, |(_, go)| go).to_owned()
+    MatcherError { message: refusal(known.map_or(last, |(_, go)| go), text), is_too_large: false }
+}
+
+/// The text of an error, which quotes the start of `culprit`.
+fn refusal(reason: &str, culprit: &str) -> String {
+    let ellipsis = if culprit.chars().nth(QUOTED_CHARS_MAX).is_some() { "…" } else { "" };
+    format!("{reason}: `{culprit:.QUOTED_CHARS_MAX$}{ellipsis}`")
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::{prop_assert_eq, proptest};
-
-    use super::*;
-
-    fn matches(op: MatchOp, pattern: &str, value: &str) -> bool {
-        Matcher::new("l", op, pattern).unwrap().matches(value)
-    }
-
-    #[test]
-    fn expressions_match_whole_values_and_dots_match_line_breaks() {
-        for (pattern, value, expected) in [
-            ("a", "a", true),
-            ("a", "ab", false),
-            ("a.b", "a\nb", true),
-            ("a|b", "b", true),
-            ("a|b", "ab", false),
-            ("ab*", "a", true),
-            ("ab?c", "ac", true),
-            ("ab{0}", "a", true),
-            ("ab+", "abb", true),
-            ("(?i)abc", "ABC", true),
-            ("x|y*", "", true),
-            ("", "", true),
-            (".+", "", false),
-            ("foo.*", "foobar", true),
-            ("foo.*", "fobar", false),
-            ("a\\|b", "a|b", true),
-        ] {
-            assert_eq!(matches(MatchOp::Regex, pattern, value), expected, "{pattern} ~ {value:?}");
-            assert_eq!(matches(MatchOp::NotRegex, pattern, value), !expected);
-        }
-    }
-
-    #[test]
-    fn tests_for_presence_need_no_values() {
-        for (op, value, expected) in [
-            (MatchOp::NotEqual, "", Some(true)),
-            (MatchOp::Regex, ".+", Some(true)),
-            (MatchOp::Regex, "(.*)", Some(true)),
-            (MatchOp::Regex, "", Some(false)),
-            (MatchOp::Regex, "a.*", None),
-            (MatchOp::Regex, "|a", None),
-            (MatchOp::Equal, "a", None),
-        ] {
-            let matcher = Matcher::new("l", op, value).unwrap();
-            assert_eq!(matcher.matches_nonempty(), expected, "{matcher}");
-            assert_eq!(matcher.negated().matches_nonempty(), expected.map(|it| !it), "{matcher}");
-        }
-    }
-
-    #[test]
-    fn a_list_of_machines_may_be_long() {
-        let names: Vec<String> =
-            (0..20_000).map(|i| format!("web-{i}.eu-1.example:9100")).collect();
-        let escaped: Vec<String> = names.iter().map(|name| name.replace('.', "\\.")).collect();
-        let list = escaped.join("|");
-        for expression in [list.clone(), format!("({list})"), format!("^(?:{list}|)$")] {
-            let wanted = Matcher::new("instance", MatchOp::Regex, &expression).unwrap();
-            let forbidden = Matcher::new("instance", MatchOp::NotRegex, &expression).unwrap();
-            assert!(wanted.listed().is_some_and(|values| values.len() >= names.len()));
-            assert_eq!(wanted.listed(), forbidden.listed());
-            for (value, is_listed) in
-                [(&*names[19_999], true), ("web-7.eu-1.example:91000", false), ("web-7", false)]
-            {
-                assert_eq!(wanted.matches(value), is_listed, "{value}");
-                assert_eq!(forbidden.matches(value), !is_listed, "{value}");
-            }
-            assert_eq!(wanted.matches_empty(), expression.ends_with("|)$"));
-        }
-    }
-
-    #[test]
-    fn what_is_refused_is_told_in_a_line() {
-        let deep = format!("{}a{}", "(".repeat(300), ")".repeat(300));
-        let deep = deep.as_str();
-        for (text, reason, culprit) in [
-            ("\\pL{1000}", "Compiled regex exceeds size limit of 1048576 bytes", "\\pL{1000}"),
-            (deep, "expression nests too deeply", deep),
-            ("\\p{Klingon}", "invalid character class range", "\\p{Klingon}"),
-            ("a\n(", "missing closing )", "a\n("),
-            ("a{1001}", "invalid repeat count", "{1001}"),
-        ] {
-            let error = Matcher::new("l", MatchOp::Regex, text).unwrap_err().to_string();
-            assert_eq!(error, format!("error parsing regexp: {reason}: `{culprit}`"));
-        }
-    }
-
-    #[test]
-    fn an_expression_must_be_sound_by_itself() {
-        for text in ["a)|(b", "a\\", ")(?:", "a)\\"] {
-            assert!(Matcher::new("l", MatchOp::Regex, text).is_err(), "{text}");
-        }
-        for text in ["(a)|(b)", "a\\\\", "\\)"] {
-            assert!(Matcher::new("l", MatchOp::Regex, text).is_ok(), "{text}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn shortcuts_change_nothing(
-            pattern in "([ab|.*?+(){1}\\[\\]^$-]|\\\\[.|a-d-]|\\.[*+]|\\(\\?:){0,8}", value in "[ab|.\n]{0,5}",
-        ) {
-            let Ok(matcher) = Matcher::new("l", MatchOp::Regex, &pattern) else { return Ok(()) };
-            let translated = dialect::translate(&pattern).unwrap();
-            let plain = Regex::new(&format!("^(?s:{translated})$")).unwrap();
-            prop_assert_eq!(matcher.matches(&value), plain.is_match(&value));
-            if let Some(expected) = matcher.matches_nonempty().filter(|_| !value.is_empty()) {
-                prop_assert_eq!(matcher.matches(&value), expected);
-            }
-            if let Some(values) = matcher.listed() {
-                prop_assert_eq!(matcher.matches(&value), values.contains(&value.into()));
-            }
-        }
-    }
-}
+mod tests;

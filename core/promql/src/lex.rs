@@ -406,7 +406,7 @@ impl<'a> Lexer<'a> {
     }
 }
 
-/// A span of offsets; texts are at most 1 MiB long (`parse::QUERY_BYTES_MAX`).
+/// A span of offsets; texts are at most 4 MiB long (`parse::QUERY_BYTES_MAX`).
 fn span(start: usize, end: usize) -> Span {
     let narrow = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     Span::new(narrow(start), narrow(end))

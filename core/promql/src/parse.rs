@@ -18,6 +18,7 @@ mod selector;
 pub mod series_notation;
 
 use model::Matcher;
+use model::matcher::RegexBudget;
 
 use crate::ast::{Expr, Span};
 use crate::check;
@@ -37,14 +38,14 @@ pub const DEPTH_MAX: u32 = 1_000;
 /// measured in an unoptimised build, and some more to plan.
 pub const STACK_BYTES: usize = DEPTH_MAX as usize * (16 << 10);
 
-/// The longest text that is parsed, in bytes.
-pub const QUERY_BYTES_MAX: usize = 1 << 20;
+/// The longest text that is parsed, in bytes. A list of 10,000 names of 60 characters fits four times, with escapes.
+pub const QUERY_BYTES_MAX: usize = 4 << 20;
 
 /// The most operands that an expression may have. A node takes a hundred times the memory of the
 /// two bytes that can stand for it, so the length of the text alone bounds too little.
 pub const OPERANDS_MAX: u32 = 20_000;
 
-/// The most regular expressions that a query may have; each may compile to 1 MiB.
+/// The most regular expressions that a query may have. A [`RegexBudget`] limits their size.
 pub const REGEXES_MAX: u32 = 128;
 
 /// Parts of the language that Prometheus has behind flags.
@@ -69,7 +70,19 @@ pub struct ParseOptions {
 /// # Errors
 /// When the text is not PromQL, too long, too deep, or uses a feature that is off.
 pub fn parse(text: &str, options: &ParseOptions) -> Result<Expr, ParseErrors> {
-    let mut parser = Parser::new(text, *options);
+    parse_within(text, options, &mut RegexBudget::default())
+}
+
+/// As [`parse`], with the budget of a request.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_within(
+    text: &str,
+    options: &ParseOptions,
+    budget: &mut RegexBudget,
+) -> Result<Expr, ParseErrors> {
+    let mut parser = Parser::new(text, *options, budget);
     let expr = parser.whole_expression();
     let mut log = parser.log;
     if log.is_empty()
@@ -97,7 +110,18 @@ pub enum MatchError {
 /// # Errors
 /// When it does, or the text is not a selector, or too long.
 pub fn parse_match(text: &str) -> Result<Vec<Matcher>, MatchError> {
-    let matchers = parse_selector(text)?;
+    parse_match_within(text, &mut RegexBudget::default())
+}
+
+/// As [`parse_match`], with the budget of a request.
+///
+/// # Errors
+/// As [`parse_match`].
+pub fn parse_match_within(
+    text: &str,
+    budget: &mut RegexBudget,
+) -> Result<Vec<Matcher>, MatchError> {
+    let matchers = parse_selector_within(text, budget)?;
     if check::selects_all(&matchers) { Err(MatchError::Everything) } else { Ok(matchers) }
 }
 
@@ -107,7 +131,18 @@ pub fn parse_match(text: &str) -> Result<Vec<Matcher>, MatchError> {
 /// # Errors
 /// When the text is not a selector, or too long.
 pub fn parse_selector(text: &str) -> Result<Vec<Matcher>, ParseErrors> {
-    let mut parser = Parser::new(text, ParseOptions::default());
+    parse_selector_within(text, &mut RegexBudget::default())
+}
+
+/// As [`parse_selector`], with the budget of a request.
+///
+/// # Errors
+/// As [`parse_selector`].
+pub fn parse_selector_within(
+    text: &str,
+    budget: &mut RegexBudget,
+) -> Result<Vec<Matcher>, ParseErrors> {
+    let mut parser = Parser::new(text, ParseOptions::default(), budget);
     let matchers = parser.whole_selector();
     parser.log.into_result()?;
     Ok(matchers)
@@ -148,6 +183,7 @@ struct Parser<'a> {
     operands: u32,
     /// How many regular expressions have been compiled.
     regexes: u32,
+    budget: &'a mut RegexBudget,
     /// The expression with a range that it must not have; its modifiers are no further news.
     refused_range: Option<Span>,
 }
@@ -174,13 +210,14 @@ impl ParseOptions {
 }
 
 impl<'a> Parser<'a> {
-    fn new(text: &'a str, options: ParseOptions) -> Self {
+    fn new(text: &'a str, options: ParseOptions, budget: &'a mut RegexBudget) -> Self {
         let mut log = ErrorLog::new(text);
         let mut lexer = Lexer::new(text);
         let nothing = Token { kind: TokenKind::Error, span: Span::default() };
         let current = if text.len() > QUERY_BYTES_MAX {
             let (got, max) = (text.len(), QUERY_BYTES_MAX);
-            log.add(Span::default(), format!("query too long: {got} bytes exceed {max}"));
+            let remedy = "list fewer values, or use `.+` for all values";
+            log.add(Span::default(), format!("query too long: {got} bytes exceed {max}; {remedy}"));
             nothing
         } else {
             lexer.next(&mut log)
@@ -195,6 +232,7 @@ impl<'a> Parser<'a> {
             nesting: 0,
             operands: 0,
             regexes: 0,
+            budget,
             refused_range: None,
         }
     }

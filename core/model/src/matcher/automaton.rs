@@ -12,8 +12,8 @@ use super::{MatcherError, compile_as};
 use crate::cache::ByteCache;
 
 /// The longest expression that is cached, and the largest automaton.
-const CACHED_TEXT_BYTES_MAX: usize = 4 << 10;
-const CACHED_BYTES_MAX: usize = 64 << 10;
+pub(super) const CACHED_TEXT_BYTES_MAX: usize = 4 << 10;
+pub(super) const CACHED_BYTES_MAX: usize = 64 << 10;
 
 /// The library does not tell the size of an automaton, so each counts as the largest one. Most take a fraction of that.
 const CACHED_ENTRIES_MAX: usize = 256;
@@ -48,7 +48,9 @@ impl Automaton {
                 COMPILED.put(&key, regex.clone(), CACHED_BYTES_MAX);
                 Ok(of(regex, false))
             }
-            Err(error) if error.is_too_large => Ok(of(compile(bytes_max)?, true)),
+            Err(error) if error.is_too_large && bytes_max > CACHED_BYTES_MAX => {
+                Ok(of(compile(bytes_max)?, true))
+            }
             Err(error) => Err(error),
         }
     }

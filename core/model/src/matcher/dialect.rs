@@ -6,12 +6,13 @@
 //! for itself, keeps `\d`, `\w`, `\s` and `\b` to ASCII, quotes with `\Q…\E`, has octal numbers, and knows
 //! neither sets within brackets nor the word marks `\<` and `\>`.
 //!
-//! Each byte is looked at a few times at most, whatever the expression: it may be a mebibyte of somebody's.
+//! Each byte is looked at a few times at most, whatever the expression: it may have several mebibytes.
 
 mod characters;
 
 use std::borrow::Cow;
 
+use super::refusal;
 pub(super) use characters::escaped;
 
 /// The most repetitions of one thing; those inside each other are multiplied.
@@ -59,10 +60,6 @@ struct Level {
     repeats: u32,
     /// The same of its last part, which a repetition would take; `None` where there is nothing to repeat.
     last: Option<u32>,
-}
-
-fn refusal(reason: &str, culprit: &str) -> String {
-    format!("{reason}: `{culprit}`")
 }
 
 impl Level {

@@ -34,6 +34,8 @@ pub(super) struct ValueSet {
     beginnings: Vec<Box<str>>,
     /// Members of which some characters may be any.
     dotted: Vec<DottedMembers>,
+    /// The approximate memory of the members.
+    pub(super) bytes: usize,
 }
 
 /// Members with unescaped dots in the same places.
@@ -72,6 +74,7 @@ impl ValueSet {
         let room = room.saturating_add(PRODUCT_BYTES_MAX);
         let mut reader = Reader { rest: expression, room };
         let members = reader.alternatives(0)?;
+        let bytes = members.iter().map(|it| size_of::<Box<str>>() + it.text.len()).sum();
         let (mut beginnings, mut exact) = (Vec::new(), Vec::new());
         let mut dotted = BTreeMap::<Vec<usize>, Vec<Box<str>>>::new();
         for Member { text, dots, goes_on } in members {
@@ -98,7 +101,7 @@ impl ValueSet {
             texts.dedup();
             DottedMembers { dots, texts }
         });
-        Some(Self { exact, beginnings, dotted: dotted.collect() })
+        Some(Self { exact, beginnings, dotted: dotted.collect(), bytes })
     }
 
     pub(super) fn contains(&self, value: &str) -> bool {

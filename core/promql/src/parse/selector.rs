@@ -72,7 +72,7 @@ impl Parser<'_> {
         let token = self.bump();
         let value = self.unquoted(token);
         self.count_regex(op)?;
-        Matcher::new(&name, op, &value).map_err(|error| {
+        self.budget.matcher(&name, op, &value).map_err(|error| {
             self.log.add(self.span_from(label.span), error.to_string());
             // To find a regular expression too large takes long; one such find is enough.
             Stop::Reported

@@ -1,5 +1,7 @@
 //! Trees, places and complaints of the parser, and what it does with texts that mean no good.
 
+mod long_regexes;
+
 use expect_test::{Expect, expect};
 use proptest::prelude::{Just, Strategy, any, prop, prop_assert_eq, prop_oneof, proptest};
 
@@ -296,11 +298,14 @@ fn what_is_too_deep_is_refused_and_nothing_overflows() {
 }
 
 #[test]
-fn the_longest_text_is_a_mebibyte() {
+fn the_length_of_a_text_is_limited() {
     let fits = format!("\"{}\"", "a".repeat(QUERY_BYTES_MAX - 2));
     assert!(parse(&fits, &ParseOptions::default()).is_ok());
     let error = parse(&format!("{fits} "), &ParseOptions::default()).unwrap_err().to_string();
-    assert_eq!(error, "1:1: parse error: query too long: 1048577 bytes exceed 1048576");
+    assert_eq!(
+        error,
+        "1:1: parse error: query too long: 4194305 bytes exceed 4194304; list fewer values, or use `.+` for all values"
+    );
     assert!(parse_selector(&format!("{fits} ")).is_err());
     for text in ["(", "-", "1+", "x{"] {
         let text = text.repeat((10 << 20) / text.len());
@@ -371,7 +376,8 @@ fn a_text_cannot_buy_memory_cheaply() {
     assert_eq!(refusal(&many), expected);
     let large = format!("x{{{}}}", repeated("a=~\"\\\\pL{1000}\"", 50_000));
     let expected = "1:3: parse error: error parsing regexp: \
-                    Compiled regex exceeds size limit of 1048576 bytes: `\\pL{1000}`";
+                    Compiled regex exceeds size limit of 1048576 bytes: `\\pL{1000}`; \
+                    use fewer alternatives or smaller repetition counts, or `.+` for all values";
     assert_eq!(refusal(&large), expected);
 }
 
