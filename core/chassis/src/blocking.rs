@@ -5,8 +5,11 @@
 //! way each time.
 
 use std::cell::Cell;
+use std::num::NonZero;
 use std::ops::ControlFlow;
+use std::sync::LazyLock;
 
+use model::matcher::RegexBudget;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::Span;
@@ -14,6 +17,14 @@ use tracing::Span;
 /// Threads on which work may block at a time, beside one for each query. They are made when they are
 /// needed; who blocks on them for long has a bound of his own that leaves some to others.
 pub const THREADS_MAX: usize = 2_048;
+
+/// The threads that compile a slow regular expression or wait to do so.
+static COMPILING_THREADS: Semaphore = Semaphore::const_new(THREADS_MAX / 2);
+
+/// Slow regular expressions get half of the cores, which also bounds the memory of the compiler.
+static COMPILING_CORES: LazyLock<Semaphore> = LazyLock::new(|| {
+    Semaphore::new(std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2))
+});
 
 thread_local! {
     /// Whether a simulation runs on this thread.
@@ -54,6 +65,22 @@ pub fn start(work: impl FnOnce() + Send + 'static) {
     } else {
         spawn(Box::new(work));
     }
+}
+
+/// The budget for the regular expressions of a request. While it compiles a slow one, another thread runs the other tasks
+/// of this worker.
+#[must_use]
+pub fn regex_budget() -> RegexBudget {
+    RegexBudget::new(|compile| {
+        let runtime = Handle::try_current().ok().filter(|_| !is_in_turn());
+        let (Some(runtime), Ok(_thread)) = (runtime, COMPILING_THREADS.try_acquire()) else {
+            return compile();
+        };
+        tokio::task::block_in_place(|| {
+            let _core = runtime.block_on(COMPILING_CORES.acquire());
+            compile();
+        });
+    })
 }
 
 /// Not generic, so that the runtime's code for a task is compiled once.
@@ -123,6 +150,22 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn beside_the_runtime_it_waits_for_room() {
         assert_eq!(count_through(1).await, (0..10).collect::<Vec<_>>());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_slow_regular_expression_leaves_the_worker_to_other_tasks() {
+        // The compilation cannot begin before another task on the only worker has released the cores.
+        let cores = u32::try_from(COMPILING_CORES.available_permits()).unwrap();
+        let cores = COMPILING_CORES.acquire_many(cores).await.unwrap();
+        let (started, has_started) = oneshot::channel();
+        let mut tasks = tokio::task::JoinSet::new();
+        tasks.spawn(async move {
+            started.send(()).unwrap();
+            assert!(regex_budget().matcher("l", model::MatchOp::Regex, ".{200}").is_ok());
+        });
+        has_started.await.unwrap();
+        tasks.spawn(async move { drop(cores) });
+        tasks.join_all().await;
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use chassis::form::{Form, bad_data, bad_parameter, number_error};
 use model::{Failure, Matcher};
-use promql::parse::parse_match;
+use promql::parse::parse_match_within;
 use serde::Serialize;
 
 const TOKEN: &str = "group_next_token";
@@ -58,7 +58,9 @@ impl RuleFilter {
     /// When one is invalid.
     pub fn read(form: &Form) -> Result<Self, Failure> {
         let all = |name: &str| form.all(name).map(str::to_owned).collect();
-        let selectors = form.all("match[]").map(parse_match).collect::<Result<_, _>>();
+        let mut budget = chassis::blocking::regex_budget();
+        let selectors = form.all("match[]").map(|text| parse_match_within(text, &mut budget));
+        let selectors = selectors.collect::<Result<_, _>>();
         let selectors = selectors.map_err(|error| bad_data(error.to_string()))?;
         let kind = match form.first("type").to_lowercase().as_str() {
             "" => RuleKindFilter::Any,

@@ -25,6 +25,7 @@ mod tile;
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use model::matcher::RegexBudget;
 use model::{Failure, FailureKind, Labels, MatchOp, Matcher, PartitionId};
 use proto::ingester as pb;
 
@@ -153,7 +154,10 @@ fn encode_matcher(matcher: &Matcher) -> pb::Matcher {
     pb::Matcher { name, op: op.into(), value }
 }
 
-fn decode_matcher(matcher: &pb::Matcher) -> Result<Matcher, MessageError> {
+fn decode_matcher(
+    matcher: &pb::Matcher,
+    budget: &mut RegexBudget,
+) -> Result<Matcher, MessageError> {
     let op = match pb::matcher::Op::try_from(matcher.op) {
         Ok(pb::matcher::Op::Equal) => MatchOp::Equal,
         Ok(pb::matcher::Op::NotEqual) => MatchOp::NotEqual,
@@ -161,11 +165,14 @@ fn decode_matcher(matcher: &pb::Matcher) -> Result<Matcher, MessageError> {
         Ok(pb::matcher::Op::NotRegex) => MatchOp::NotRegex,
         Err(_) => return Err(MessageError::newer(format!("matcher {}", matcher.op))),
     };
-    Matcher::new(&matcher.name, op, &matcher.value).map_err(|error| wrong(error.to_string()))
+    budget.matcher(&matcher.name, op, &matcher.value).map_err(|error| wrong(error.to_string()))
 }
 
-fn decode_matchers(matchers: &[pb::Matcher]) -> Result<Vec<Matcher>, MessageError> {
-    matchers.iter().map(decode_matcher).collect()
+fn decode_matchers(
+    matchers: &[pb::Matcher],
+    budget: &mut RegexBudget,
+) -> Result<Vec<Matcher>, MessageError> {
+    matchers.iter().map(|matcher| decode_matcher(matcher, budget)).collect()
 }
 
 fn encode_labels(labels: &Labels) -> Bytes {

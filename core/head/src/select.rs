@@ -24,6 +24,7 @@ mod labels;
 pub(crate) mod matching;
 mod pieces;
 pub(crate) mod plan;
+mod prematch;
 mod remaining;
 pub(crate) mod scan;
 mod scan_labels;
@@ -39,6 +40,7 @@ use crate::state::State;
 use evicted::EvictedSelection;
 use matching::Search;
 use plan::ScanPlan;
+use prematch::prematch;
 use scan::HeadScan;
 
 pub use cardinality::{cardinality, partial_cardinality};
@@ -58,8 +60,9 @@ impl Head {
         page: Option<&SeriesPage>,
         plan: ScanPlan,
     ) -> Result<Box<dyn SampleScan + '_>, OpError> {
+        let matchers = prematch(self, selection.tenant, selection.matchers, selection.range);
         let state = self.read();
-        let search = || Search::new(&state, selection.tenant, selection.matchers);
+        let search = || Search::new(&state, selection.tenant, &matchers);
         let (mut scan, evicted) = self.begin_scan(&state, search, selection.range, page, plan);
         scan.hide_deleted(&state, selection.tenant);
         drop(state);

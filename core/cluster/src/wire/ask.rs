@@ -81,7 +81,8 @@ pub(crate) fn decode_question(
             return Err(MessageError::newer(format!("question {}", request.subject)));
         }
     };
-    let sets = request.matcher_sets.iter().map(|set| decode_matchers(&set.matchers));
+    let mut budget = chassis::blocking::regex_budget();
+    let sets = request.matcher_sets.iter().map(|set| decode_matchers(&set.matchers, &mut budget));
     let request = SeriesRequest {
         tenant: TenantId::new(&request.tenant).map_err(|error| wrong(error.to_string()))?,
         matcher_sets: sets.collect::<Result<_, _>>()?,

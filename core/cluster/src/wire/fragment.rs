@@ -183,7 +183,7 @@ fn decode_selector(selector: pb::Selector) -> Result<Selector, MessageError> {
         Err(_) => return Err(MessageError::newer(format!("edges {}", selector.edges))),
     };
     Ok(Selector {
-        matchers: decode_matchers(&selector.matchers)?,
+        matchers: decode_matchers(&selector.matchers, &mut chassis::blocking::regex_budget())?,
         offset_ms: selector.offset_ms,
         at_ms: selector.at_ms,
         edges,

@@ -1,5 +1,6 @@
 //! Questions about exemplars, over all heads of a node.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use model::{Labels, Matcher, TenantId, TimeRange};
 
 use crate::head::Head;
 use crate::select::matching;
+use crate::select::prematch::prematch;
 use crate::state::State;
 
 /// Exemplars within `range` of the series that satisfy any of the matcher sets: sorted by series.
@@ -19,8 +21,10 @@ pub fn exemplars(
 ) -> Vec<SeriesExemplars> {
     let mut found = BTreeMap::<Labels, Vec<Exemplar>>::new();
     for head in heads {
+        let sets = matcher_sets.iter().map(|set| prematch(head, tenant, set, TimeRange::ALL));
+        let sets: Vec<_> = sets.map(Cow::into_owned).collect();
         let state = head.read();
-        for series in selected(&state, tenant, matcher_sets) {
+        for series in selected(&state, tenant, &sets) {
             let exemplars = of_series(&state, tenant, series, range);
             let pairs = state.pages.pairs(series);
             if !exemplars.is_empty() && !pairs.is_empty() {

@@ -19,6 +19,7 @@ use super::labels::selected;
 use crate::head::Head;
 use crate::index::PairId;
 use crate::select::hidden::HiddenSeries;
+use crate::select::prematch::prematch_request;
 use crate::state::State;
 
 /// Pairs with how many of the chosen series have each.
@@ -34,6 +35,7 @@ pub fn label_cardinality(
     query: &LabelCardinalityQuery,
 ) -> Result<PartialCardinality, Failure> {
     let answers = heads.iter().map(|head| {
+        let request = &*prematch_request(head, request);
         let hidden = HiddenSeries::in_memory(head, &request.tenant, request.range);
         let state = head.read();
         let mut partial = count_labels(&state, request, query, &hidden)?;

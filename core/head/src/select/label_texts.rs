@@ -17,6 +17,7 @@ use crate::select::evicted::{EvictedSelection, SERIES_UNDER_LOCK, visit_found};
 use crate::select::hidden::HiddenSeries;
 use crate::select::labels::{Charge, matching_refs, quick_searches, searches, truncate};
 use crate::select::matching::Search;
+use crate::select::prematch::prematch_request;
 use crate::select::scan::{has_moved, in_range};
 use crate::state::State;
 
@@ -149,12 +150,14 @@ impl<'a> Texts<'a> {
     }
 
     fn add_head(&mut self, head: &Head) -> Result<(), OpError> {
+        let prematched = self.looks_left.is_none().then(|| prematch_request(head, self.request));
+        let request = prematched.as_deref().unwrap_or(self.request);
         match self.looks_left {
-            None => self.hidden = HiddenSeries::of(head, self.request)?,
-            Some(_) if HiddenSeries::may_exist(head, self.request) => return Err(needs_thread()),
+            None => self.hidden = HiddenSeries::of(head, request)?,
+            Some(_) if HiddenSeries::may_exist(head, request) => return Err(needs_thread()),
             Some(_) => {}
         }
-        let (state, request) = (head.read(), self.request);
+        let state = head.read();
         self.range = state.held(request.range);
         let tenant = state.index.find_tenant(request.tenant.as_str());
         let Some(tenant) = tenant.filter(|_| !self.range.is_empty()) else { return Ok(()) };

@@ -12,6 +12,7 @@ use crate::head::Head;
 use crate::select::evicted::{EvictedSelection, SERIES_UNDER_LOCK, visit_found};
 use crate::select::hidden::HiddenSeries;
 use crate::select::matching::Search;
+use crate::select::prematch::prematch_request;
 use crate::select::scan::in_range;
 use crate::state::State;
 
@@ -56,6 +57,7 @@ pub fn charged_series(
     // There may be many more on disk than fit into memory.
     let gathered_max = request.limit.saturating_mul(2).max(SERIES_UNDER_LOCK);
     for head in heads {
+        let request = &*prematch_request(head, request);
         let hidden = HiddenSeries::of(head, request)?;
         let (refs, evicted) = find(head, &head.read(), request);
         visit_found(head, &refs, evicted, &mut |state, series, pairs| {

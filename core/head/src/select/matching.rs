@@ -21,7 +21,7 @@ use crate::state::State;
 const WALKED_PER_LOOK: u64 = 16;
 
 /// Testing a deferred matcher on one candidate costs as much as inspecting this many values.
-const VALUES_PER_CANDIDATE: u64 = 2;
+pub(super) const VALUES_PER_CANDIDATE: u64 = 2;
 
 /// What one matcher says about a series, by its pairs.
 #[derive(Debug)]
@@ -252,7 +252,7 @@ impl Search {
 }
 
 /// How many label values [`pairs_where`] inspects, beyond the one of an equality.
-fn values_to_inspect(index: &Index, name: NameId, matcher: &Matcher) -> u64 {
+pub(super) fn values_to_inspect(index: &Index, name: NameId, matcher: &Matcher) -> u64 {
     let (listed, all) = (matcher.listed(), index.pairs_of(name).len());
     let values = match listed {
         Some(listed) if matcher.is_positive() != matcher.matches_empty() => {

@@ -18,6 +18,7 @@ use crate::head::Head;
 use crate::select::evicted::EvictedSelection;
 use crate::select::matching::Search;
 use crate::select::plan::ScanPlan;
+use crate::select::prematch::prematch;
 use crate::select::scan::{HeadScan, ScanCost};
 use crate::state::State;
 
@@ -44,8 +45,10 @@ impl<'a> RemainingFragment<'a> {
     /// keeps nothing. [`RemainingFragment::read_evicted`] has to follow before the fragment runs.
     #[must_use]
     pub fn new(head: &'a Head, fragment: &'a Fragment, known: Option<&[CachedSteps]>) -> Self {
+        let matchers =
+            prematch(head, &fragment.tenant, &fragment.selector.matchers, fragment.needs());
         let state = head.read();
-        let search = || Search::new(&state, &fragment.tenant, &fragment.selector.matchers);
+        let search = || Search::new(&state, &fragment.tenant, &matchers);
         Self::of_found(head, &state, fragment, known, search)
     }
 

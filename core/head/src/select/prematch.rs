@@ -1,0 +1,144 @@
+//! Tests slow regular expressions before a search takes the head's lock, because writes wait for that lock.
+//!
+//! The label values are copied under the lock, and tested without it. The search then looks the results up, and tests only
+//! the values that have appeared in between, so it still sees one instant of the partition.
+
+use std::borrow::Cow;
+
+use model::series::SeriesRequest;
+use model::{Matcher, TenantId, TimeRange};
+
+use crate::head::Head;
+use crate::index::PairId;
+use crate::select::matching::{Search, VALUES_PER_CANDIDATE, values_to_inspect};
+use crate::state::State;
+
+/// A small automaton is quick enough for this many values, whatever its expression.
+const LOCKED_VALUES_MAX: u64 = 1_024;
+
+/// Matchers that select the same series as `matchers`, but quickly. The caller must not hold the head's lock.
+pub(super) fn prematch<'a>(
+    head: &Head,
+    tenant: &TenantId,
+    matchers: &'a [Matcher],
+    range: TimeRange,
+) -> Cow<'a, [Matcher]> {
+    let mut prematched = Cow::Borrowed(matchers);
+    for (position, matcher) in matchers.iter().enumerate().filter(|(_, it)| it.may_be_slow()) {
+        let Some(values) = values_to_test(&head.read(), tenant, matchers, matcher, range) else {
+            continue;
+        };
+        let values = values.split(|byte| *byte == SEPARATOR).flat_map(str::from_utf8);
+        prematched.to_mut()[position] = matcher.with_results_for(values);
+    }
+    prematched
+}
+
+/// As [`prematch`], for each selector of `request`.
+pub(super) fn prematch_request<'a>(
+    head: &Head,
+    request: &'a SeriesRequest,
+) -> Cow<'a, SeriesRequest> {
+    let mut prematched = Cow::Borrowed(request);
+    for (position, set) in request.matcher_sets.iter().enumerate() {
+        if let Cow::Owned(set) = prematch(head, &request.tenant, set, request.range) {
+            prematched.to_mut().matcher_sets[position] = set;
+        }
+    }
+    prematched
+}
+
+/// Follows each copied value. UTF-8 never has this byte.
+const SEPARATOR: u8 = 0xFF;
+
+/// The values on which a search for `matchers` may test `slow`; `None` if testing them takes no time.
+fn values_to_test(
+    state: &State,
+    tenant: &TenantId,
+    matchers: &[Matcher],
+    slow: &Matcher,
+    range: TimeRange,
+) -> Option<Vec<u8>> {
+    let index = &state.index;
+    let number = index.find_tenant(tenant.as_str())?;
+    let name = index.find_name(number, slow.name())?;
+    let is_slow_for = |count: u64| slow.is_expensive() || count > LOCKED_VALUES_MAX;
+    let count = values_to_inspect(index, name, slow);
+    if !is_slow_for(count) || state.held(range).is_empty() {
+        return None;
+    }
+    // The search applies these first. If they leave few series, it tests only the values of those.
+    let is_earlier = |other: &&Matcher| {
+        let name = index.find_name(number, other.name());
+        !other.may_be_slow() && name.is_none_or(|it| values_to_inspect(index, it, other) < count)
+    };
+    let earlier: Vec<Matcher> = matchers.iter().filter(is_earlier).cloned().collect();
+    let search = Search::new(state, tenant, &earlier);
+    let has_evicted = || state.evicted.may_overlap(range) && search.may_find_evicted(state);
+    let pairs = if count / VALUES_PER_CANDIDATE > search.candidates() && !has_evicted() {
+        let pairs = search.find(state).into_iter().flat_map(|series| state.pages.pairs(series));
+        pairs.map(|pair| PairId(*pair)).filter(|pair| index.name(*pair) == name).collect()
+    } else {
+        index.pairs_of(name).to_vec()
+    };
+    is_slow_for(pairs.len() as u64).then(|| {
+        let mut values = Vec::new();
+        for pair in pairs {
+            values.extend_from_slice(index.value(pair).as_bytes());
+            values.push(SEPARATOR);
+        }
+        values
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use model::MatchOp;
+
+    use super::*;
+    use crate::select::matching::find;
+    use crate::testing::{BASE_MS, TestHead, labels};
+
+    fn write(rig: &mut TestHead, ids: std::ops::Range<u32>) {
+        let sample = |id: u32| {
+            let (id, host) = (id.to_string(), (id % 100).to_string());
+            (labels(&[("__name__", "m"), ("host", &host), ("id", &id)]), BASE_MS, 0)
+        };
+        rig.write(&ids.map(sample).collect::<Vec<_>>());
+    }
+
+    fn regex(name: &str, value: &str) -> Matcher {
+        Matcher::new(name, MatchOp::Regex, value).unwrap()
+    }
+
+    #[test]
+    fn only_the_values_that_a_search_would_test_slowly_are_copied() {
+        let mut rig = TestHead::new();
+        write(&mut rig, 0..2_000);
+        let (state, tenant) = (rig.head.read(), TenantId::anonymous());
+        let host = || Matcher::equal("host", "7");
+        for (matchers, expected, why) in [
+            (vec![regex("id", ".{0,200}7")], Some(2_000), "a large automaton"),
+            (vec![regex("id", ".{0,200}7"), host()], Some(20), "few candidates"),
+            (vec![regex("id", ".*7.{2}")], Some(2_000), "a small automaton with many values"),
+            (vec![regex("id", ".*7.{2}"), host()], None, "the same with few candidates"),
+            (vec![regex("host", ".*7.{2}")], None, "the same with few values"),
+        ] {
+            let values = values_to_test(&state, &tenant, &matchers, &matchers[0], TimeRange::ALL);
+            let count = values.map(|it| it.split(|byte| *byte == SEPARATOR).count() - 1);
+            assert_eq!(count, expected, "{why}");
+        }
+    }
+
+    #[test]
+    fn values_that_appear_after_the_test_are_found_too() {
+        let (mut rig, tenant) = (TestHead::new(), TenantId::anonymous());
+        write(&mut rig, 0..100);
+        let matchers = [regex("id", ".{0,200}7")];
+        let wanted = prematch(&rig.head, &tenant, &matchers, TimeRange::ALL);
+        assert!(matches!(wanted, Cow::Owned(_)));
+        write(&mut rig, 100..200);
+        let count = |matchers: &[Matcher]| find(&rig.head.read(), &tenant, matchers).len();
+        assert_eq!([count(&wanted), count(&[wanted[0].negated()])], [20, 180]);
+    }
+}
