@@ -46,8 +46,9 @@ pub struct Config {
     #[arg(long = "query.sql-max-concurrency", default_value_t = 4)]
     pub sql_concurrency_max: usize,
 
-    /// Maximum number of queued queries; further ones get 503.
-    #[arg(long = "query.max-queued", default_value_t = 200)]
+    /// Maximum number of queued queries; further ones get 503. They may also take at most half of
+    /// `--query.total-memory-bytes-max`.
+    #[arg(long = "query.max-queued", default_value_t = 5_000)]
     pub queued_max: usize,
 
     /// How far back an instant vector looks for the newest sample. The parameter `lookback_delta` of a

@@ -37,7 +37,7 @@ use datafusion::prelude::SessionConfig;
 use model::tenant::TENANT_LABEL;
 use model::{Clock, Failure, FailureKind};
 use promql::annotation::render_some;
-use promql::ast::{Expr, ValueType};
+use promql::ast::Expr;
 use promql::observe::StepMapping;
 use promql::op::OperatorRuntime;
 use promql::parse::parse;
@@ -61,6 +61,7 @@ use crate::query::pool::QueryPool;
 use crate::query::recorder::QueryRecorder;
 use crate::query::report::{Statistics, Timings, Trace};
 use crate::query::value::Value;
+use crate::query::waiting::WaitingMemory;
 use crate::storage::archive::{ArchiveClient, Sharding};
 use crate::storage::cache::Cache;
 use crate::usage::{UsageReader, UsageRecorder};
@@ -84,6 +85,7 @@ pub(crate) struct QueryEngine {
     shared: SharedResources,
     allowance: QueryAllowance,
     pool: QueryPool,
+    waiting: WaitingMemory,
     timeout: Duration,
     lookback_ms: i64,
     evaluation_interval: Arc<OnceLock<subquery_step::EvaluationInterval>>,
@@ -143,12 +145,14 @@ impl QueryEngine {
             Admission::new(sharding.threads, SHARDS_QUEUED_MAX, &QuerierMetrics::default());
         client.sharding.get_or_init(|| sharding);
         let cache = Cache::new(client, config.cache_bytes_max, clock, Arc::clone(&metrics));
-        let admission = Admission::for_users(config, &metrics);
-        let sql_admission = Admission::for_sql(config, &metrics);
+        let waiting = WaitingMemory::new(config, &pool);
+        let admission = Admission::for_users(config, &waiting, &metrics);
+        let sql_admission = Admission::for_sql(config, &waiting, &metrics);
         Ok(Self {
             shared: SharedResources { cache: Arc::new(cache), context, metrics },
             allowance: QueryAllowance::new(config.limits()),
             pool,
+            waiting,
             timeout: Duration::from_millis(config.timeout_ms.unsigned_abs()),
             lookback_ms: config.lookback_ms,
             evaluation_interval: Arc::default(),
@@ -287,7 +291,12 @@ impl QueryEngine {
         expr: &Expr,
     ) -> QueryAnswer {
         let (key, deadline) = (query.shared_as(), self.deadline(started, &query));
-        let run = || self.answer_parsed(started, query, expr);
+        let charge = || self.waiting.charge(&query.tenants, query.held_bytes(expr));
+        let charge = key.as_ref().is_some_and(|key| self.runs.has(key)).then(charge).transpose()?;
+        let run = || {
+            drop(charge);
+            self.answer_parsed(started, query, expr)
+        };
         let Some(key) = key else { return run().await };
         // Others have arrived later, and have more time left.
         let for_all = |answer: &QueryAnswer| {
@@ -378,7 +387,8 @@ impl QueryEngine {
         let _place = self.allowance.begin(tenants)?;
         let deadline = self.deadline(started, query);
         let waiting = Instant::now();
-        let permit = self.admission.acquire(&query.tenants, deadline).await?;
+        let held_bytes = query.held_bytes(expr);
+        let permit = self.admission.acquire_holding(&query.tenants, held_bytes, deadline).await?;
         let timings = Timings { queue: waiting.elapsed(), ..Timings::default() };
         let is_watched = query.statistics.is_some() || query.is_traced;
         let recorder = is_watched.then(|| QueryRecorder::new(query.grid));
@@ -392,7 +402,7 @@ impl QueryEngine {
     }
 
     fn check_allowed(&self, query: &QueryRequest, expr: &Expr) -> Result<(), Failure> {
-        check_type(query, expr)?;
+        query.check_type(expr)?;
         self.allowance.check_expression(query, expr)?;
         if query.filter.restricts() {
             query.filter.check_selectors(expr.selectors().len())?;
@@ -479,18 +489,6 @@ async fn finish_by<T>(
 ) -> Result<T, Failure> {
     let result = tokio::time::timeout_at(deadline, work).await;
     result.unwrap_or_else(|_| Err(timed_out("expression evaluation").failure))
-}
-
-/// A range query has a value at each step, which only numbers and instant vectors have.
-fn check_type(query: &QueryRequest, expr: &Expr) -> Result<(), Failure> {
-    let got = expr.value_type();
-    if query.is_range() && !matches!(got, ValueType::Scalar | ValueType::Vector) {
-        return Err(invalid(format!(
-            "invalid parameter \"query\": invalid expression type \"{got}\" for range query, must \
-             be Scalar or instant Vector"
-        )));
-    }
-    Ok(())
 }
 
 fn invalid(text: String) -> Failure {

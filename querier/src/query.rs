@@ -9,4 +9,5 @@ pub(crate) mod pool;
 pub(crate) mod recorder;
 pub(crate) mod report;
 pub(crate) mod value;
+pub(crate) mod waiting;
 pub(crate) mod yield_timer;

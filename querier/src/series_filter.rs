@@ -44,6 +44,10 @@ impl SeriesFilter {
     /// No restriction.
     pub(crate) const NONE: Self = Self { parts: Vec::new() };
 
+    pub(crate) fn parts(&self) -> &[Vec<Matcher>] {
+        &self.parts
+    }
+
     /// Allows the series that satisfy all `matchers`.
     pub(crate) fn of(matchers: &[Matcher]) -> Self {
         if matchers.is_empty() { Self::NONE } else { Self { parts: vec![matchers.to_vec()] } }

@@ -100,6 +100,13 @@ impl Form {
         self.all(name).next().unwrap_or_default()
     }
 
+    /// The memory that its pairs take.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let texts = self.pairs.iter().map(|(name, value)| name.capacity() + value.capacity());
+        size_of_val(self.pairs.as_slice()) + texts.sum::<usize>()
+    }
+
     /// The name of each pair.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.pairs.iter().map(|(name, _)| name.as_str())

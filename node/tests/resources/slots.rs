@@ -1,12 +1,17 @@
-//! A short query is answered while others, which would fill every slot, do not end.
+//! A short query is answered while others, which would fill every slot, do not end. A burst of queries waits.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::thread::{self, JoinHandle};
 
+use chassis::open_files::OpenFileLimit;
 use serde_json::Value as Json;
 use testkit::clock::now_ms;
+use testkit::http::request_bytes;
 use testkit::moto::{Access, MotoBucket, Verdict};
 use testkit::query::{QueryClient, seconds};
 use testkit::samples::series;
+use testkit::trio::form;
 use testkit::varve::Varve;
 
 use crate::{metric, node_with_keys, write};
@@ -108,4 +113,45 @@ fn one_tenant_does_not_take_every_slot() {
     let others: Vec<_> = (0..24).map(heavy).collect();
     let answer = count_beside(&node, &node.client().of_tenant("quiet"), &others);
     assert_eq!(answer["resultType"], "vector");
+}
+
+/// Sends 2,000 different panel queries over 20 series at once, half of them with POST.
+fn assert_burst_is_answered(node: &Varve) {
+    OpenFileLimit::raise();
+    let end_ms = now_ms();
+    let pod = |i: u32| series(&[("__name__", "load"), ("pod", &i.to_string())], [end_ms]);
+    write(&ureq::agent(), node, (0..20).map(pod).collect());
+    let connect = |_| TcpStream::connect(&node.address).expect("the node listens");
+    let mut connections: Vec<TcpStream> = (0..2_000).map(connect).collect();
+    let range = format!("start={}&end={}&step=15", seconds(end_ms - HOUR_MS), seconds(end_ms));
+    for (panel, connection) in connections.iter_mut().enumerate() {
+        let form = format!("query=count(load)*{panel}&{range}");
+        let request = if panel % 2 == 0 {
+            request_bytes(&format!("GET /api/v1/query_range?{form}"), "", b"")
+        } else {
+            let headers = "Content-Type: application/x-www-form-urlencoded\r\n";
+            request_bytes("POST /api/v1/query_range", headers, form.as_bytes())
+        };
+        connection.write_all(&request).expect("the connection is open");
+    }
+    for (panel, mut connection) in connections.into_iter().enumerate() {
+        let mut response = String::new();
+        connection.read_to_string(&mut response).expect("the node responds");
+        assert!(response.contains(&format!(",\"{}\"]", 20 * panel)), "{panel}: {response}");
+    }
+}
+
+#[test]
+fn a_burst_of_light_queries_waits_on_a_small_node() {
+    let folder = tempfile::tempdir().expect("there is room");
+    // The default with 512 MiB of memory.
+    let node =
+        Varve::new(folder.path()).with_variable("VARVE_QUERY_TOTAL_MEMORY_BYTES_MAX", "128MiB");
+    assert_burst_is_answered(&node.started());
+}
+
+#[test]
+fn a_burst_of_light_queries_waits_on_three_nodes() {
+    let folder = tempfile::tempdir().expect("there is room");
+    assert_burst_is_answered(&form(folder.path(), &[])[0]);
 }

@@ -97,13 +97,28 @@ impl QueryEngine {
         T: Send,
         F: Future<Output = Result<T, Failure>> + Send,
     {
-        self.as_query_with(tenants, None, None, work).await
+        self.as_query_holding(tenants, 0, work).await
+    }
+
+    /// As [`Self::as_query`], for a request whose parameters take `held_bytes` while it waits.
+    pub(crate) async fn as_query_holding<T, F>(
+        &self,
+        tenants: &Tenants,
+        held_bytes: usize,
+        work: impl FnOnce(Arc<QueryLimiter>) -> F + Send,
+    ) -> Result<T, Failure>
+    where
+        T: Send,
+        F: Future<Output = Result<T, Failure>> + Send,
+    {
+        self.as_query_with(tenants, held_bytes, None, None, work).await
     }
 
     /// As [`Self::as_query`], with statistics and the result cache if they are wanted.
     pub(super) async fn as_query_with<T, F>(
         &self,
         tenants: &Tenants,
+        held_bytes: usize,
         recorder: Option<QueryRecorder>,
         cache_use: Option<CacheUse>,
         work: impl FnOnce(Arc<QueryLimiter>) -> F + Send,
@@ -115,7 +130,7 @@ impl QueryEngine {
         let deadline = Instant::now() + self.timeout;
         let outcome = async {
             let _place = self.allowance.begin(tenants.ids())?;
-            let permit = self.admission.acquire(tenants, deadline).await?;
+            let permit = self.admission.acquire_holding(tenants, held_bytes, deadline).await?;
             let limits = self.allowance.per_query(tenants.ids());
             let limiter = QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit);
             let limiter = Arc::new(limiter.with(recorder, cache_use));

@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use cluster::client::IngesterReader;
 use cluster::client::reads::Omissions;
-use model::{Tenants, TimestampMs};
+use model::{Failure, Tenants, TimestampMs};
+use promql::ast::{Expr, ValueType};
 use promql::grid::Grid;
 
+use super::invalid;
 use crate::federation::global::SourceOptions;
 use crate::query::report::StatisticsWanted;
+use crate::query::waiting::{expr_bytes, parameter_bytes, selector_bytes};
 use crate::series_filter::SeriesFilter;
 
 /// All that decides the answer to a range query, as panels ask it.
@@ -65,6 +68,24 @@ pub(crate) struct QueryRequest {
 impl QueryRequest {
     pub(super) const fn is_range(&self) -> bool {
         self.range_end_ms.is_some()
+    }
+
+    /// A range query has a value at each step, which only numbers and instant vectors have.
+    pub(super) fn check_type(&self, expr: &Expr) -> Result<(), Failure> {
+        let got = expr.value_type();
+        if self.is_range() && !matches!(got, ValueType::Scalar | ValueType::Vector) {
+            return Err(invalid(format!(
+                "invalid parameter \"query\": invalid expression type \"{got}\" for range query, must \
+                 be Scalar or instant Vector"
+            )));
+        }
+        Ok(())
+    }
+
+    /// The memory of its parameters, with its parsed `expr`.
+    pub(super) fn held_bytes(&self, expr: &Expr) -> usize {
+        let filter = selector_bytes(self.filter.parts().iter().flatten());
+        parameter_bytes(&self.text) + expr_bytes(expr) + filter
     }
 
     /// What other requests must have to share a run with this one. `None` if it asks about its own run, or for a special

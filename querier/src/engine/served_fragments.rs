@@ -26,6 +26,7 @@ use crate::query::limiter::QueryLimiter;
 use crate::query::pool::QueryMemory;
 use crate::query::recorder::QueryRecorder;
 use crate::query::report::Timings;
+use crate::query::waiting::selector_bytes;
 use crate::series_filter::SeriesFilter;
 
 /// The connection's task yields after encoding a frame of this size. A full tile does not compress to less.
@@ -101,6 +102,7 @@ impl QueryEngine {
         let recorder = fragment.counted.map(|counted| QueryRecorder::new(counted.query));
         let cache_use = options.uses_cache.then(CacheUse::default);
         let by = ServedBy { cluster: self.cluster_id(), tenant: fragment.tenant.clone() };
+        let held_bytes = selector_bytes(&fragment.selector.matchers);
         let work = |limiter: Arc<QueryLimiter>| async move {
             self.allowance.check_length(tenants.ids(), length_ms)?;
             // As the planner does for a subquery: a row must fit before anything allocates one.
@@ -122,7 +124,7 @@ impl QueryEngine {
             };
             run_offloadable(execution.serve(fragment, by, started), offload, stop).await
         };
-        let served = self.as_query_with(tenants, recorder, cache_use, work).await?;
+        let served = self.as_query_with(tenants, held_bytes, recorder, cache_use, work).await?;
         served.limiter.release_permit();
         self.observe(started, None);
         Ok(served)

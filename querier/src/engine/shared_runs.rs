@@ -78,6 +78,11 @@ impl<K: Eq + Hash + Send + Sync, T: Clone + Send> SharedRuns<K, T> {
         (answer, RunOwner::Caller)
     }
 
+    /// Whether a request with this key would wait for another one.
+    pub(super) fn has(&self, key: &K) -> bool {
+        self.lines.lock().contains_key(key)
+    }
+
     fn enter(&self, key: K) -> Waiter<'_, K, T> {
         let key = Arc::new(key);
         let new = || Arc::new(Line { running: ().into(), next: Mutex::default() });

@@ -16,6 +16,7 @@ use crate::activity::Origin;
 use crate::metrics::QuerierMetrics;
 use crate::query::cache_use::CacheUse;
 use crate::query::limiter::QueryLimiter;
+use crate::query::waiting::parameter_bytes;
 
 /// An SQL query as a client sent it.
 #[derive(Debug)]
@@ -55,8 +56,10 @@ impl QueryEngine {
         let timeout = timeout.map_or(self.timeout, |own| own.min(self.timeout));
         let deadline = Instant::now() + timeout;
         let _place = self.allowance.begin(tenants.ids())?;
-        let sql_permit = sql_admission.acquire(&tenants, deadline).await?;
-        let permit = self.admission.acquire(&tenants, deadline).await?;
+        let sql_permit =
+            sql_admission.acquire_holding(&tenants, parameter_bytes(&text), deadline).await?;
+        let permit =
+            self.admission.acquire_holding(&tenants, parameter_bytes(&text), deadline).await?;
         let limits = self.allowance.per_query(tenants.ids());
         let limiter = QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit);
         let limiter = Arc::new(limiter.with(None, Some(CacheUse::default())));

@@ -30,6 +30,7 @@ use super::list_memory::series_json_bytes;
 use super::{QueryApi, bad_data, typed};
 use crate::encode::put_series;
 use crate::federation::global::SourceScope;
+use crate::query::waiting::form_bytes;
 
 /// Entries of a list unless told otherwise.
 const LIMIT: usize = 20;
@@ -129,7 +130,8 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Response, Failu
     let wanted = request.series(api, CountMethod::Active)?;
     let bytes_max = at_most(request.limits.active_series_results_max_size_bytes);
     let tenants = request.tenant.clone().into();
-    let listed = api.engine.as_query(&tenants, |limiter| async move {
+    let held_bytes = form_bytes(&request.form, &wanted.matcher_sets);
+    let listed = api.engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
         let series = api.gather_list(api.client.series(wanted)).await?;
         let bytes: usize = series.iter().map(labels_bytes).sum();
         if bytes > bytes_max {
@@ -245,7 +247,8 @@ impl CardinalityRequest {
         let bytes_max = at_most(self.limits.label_names_and_values_results_max_size_bytes) as u64;
         let request = LabelCardinalityRequest { series, names, top, bytes_max };
         let tenants = self.tenant.clone().into();
-        let counted = api.engine.as_query(&tenants, |limiter| async move {
+        let held_bytes = form_bytes(&self.form, &request.series.matcher_sets);
+        let counted = api.engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
             let found = api.client.label_cardinality(request).await?;
             limiter.reserve(found.labels.iter().map(label_bytes).sum())?;
             Ok(found)

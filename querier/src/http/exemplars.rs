@@ -21,6 +21,7 @@ use crate::encode::number::{put_float, put_timestamp};
 use crate::encode::{put_array, put_labels};
 use crate::federation::global::lists::exemplars_bytes;
 use crate::federation::tenants::SeriesQuery;
+use crate::query::waiting::{expr_bytes, form_bytes};
 use crate::usage::{ReaderKind, UsageReader};
 
 pub(super) async fn query(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
@@ -53,7 +54,8 @@ async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure>
     let settings = ReadSettings::new(api, consistency, &form)?;
     let matcher_sets = settings.filter.narrow_all(matcher_sets)?;
     let query = SeriesQuery { matcher_sets, range: TimeRange::new(start_ms, end_ms), limit: 0 };
-    let answer = api.engine.as_query(tenants, |limiter| async move {
+    let held_bytes = form_bytes(&form, &query.matcher_sets) + expr_bytes(&expr);
+    let answer = api.engine.as_query_holding(tenants, held_bytes, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         let series = reads.index(tenants).exemplars(&query).await?;
         limiter.reserve(series.iter().map(exemplars_bytes).sum())?;

@@ -20,6 +20,7 @@ use crate::encode::exposition::{ExposedSeries, ExposedValue, Syntax};
 use crate::federation::global::SourceScope;
 use crate::names::Escaping;
 use crate::query::value::{ResultRow, ResultRows};
+use crate::query::waiting::form_bytes;
 use crate::storage::selection::StoredSelection;
 use crate::usage::ReaderKind;
 
@@ -48,7 +49,8 @@ async fn answer(api: &QueryApi, request: Request) -> Result<Response, Failure> {
     let selections: Vec<StoredSelection> =
         matcher_sets.iter().flat_map(|set| filter.narrow(set)).map(select).collect();
     let (engine, external) = (&*api.engine, &api.config.external_labels);
-    let body = engine.as_query(&tenants, |limiter| async move {
+    let held_bytes = form_bytes(&form, &matcher_sets);
+    let body = engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
         let mut newest = vec![];
         for selection in &selections {
             newest.push(engine.newest(selection, Arc::clone(&limiter)).await?);

@@ -27,6 +27,7 @@ use crate::encode::{put_series, put_texts};
 use crate::federation::global::lists::text_bytes;
 use crate::federation::tenants::SeriesQuery;
 use crate::names::unescape;
+use crate::query::waiting::form_bytes;
 use crate::usage::{ReaderKind, UsageReader};
 
 /// The series that a request is about, and how many entries it wants of them.
@@ -84,7 +85,8 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     let settings = ReadSettings::new(api, consistency, &form)?;
     api.engine.usage().record_list(tenants, &query.series.matcher_sets, None, &reader);
     query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
-    let answer = api.engine.as_query(tenants, |limiter| async move {
+    let held_bytes = form_bytes(&form, &query.series.matcher_sets);
+    let answer = api.engine.as_query_holding(tenants, held_bytes, |limiter| async move {
         let reads = ListReads::with_archive(api, &settings, &limiter, query.series.range).await?;
         let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let mut series = api.gather_list(reads.index(tenants).series(&query.series)).await?;
@@ -117,7 +119,8 @@ async fn list_texts(api: &QueryApi, name: Option<&str>, request: Request) -> Res
         api.engine.usage().record_list(tenants, &query.series.matcher_sets, name, &reader);
     }
     query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
-    let answer = api.engine.as_query(tenants, |limiter| async move {
+    let held_bytes = form_bytes(&form, &query.series.matcher_sets);
+    let answer = api.engine.as_query_holding(tenants, held_bytes, |limiter| async move {
         let reads = ListReads::with_archive(api, &settings, &limiter, query.series.range).await?;
         let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let mut texts = match name {

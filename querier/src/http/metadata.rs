@@ -21,6 +21,7 @@ use crate::encode::text::put_string;
 use crate::encode::{put_array, put_comma};
 use crate::federation::global::lists::{record_bytes, text_bytes};
 use crate::federation::tenants::SeriesQuery;
+use crate::query::waiting::form_bytes;
 
 /// What the name of a series can have after that of its family.
 const SUFFIXES: [&str; 7] = ["", "_total", "_count", "_bucket", "_sum", "_gcount", "_info"];
@@ -37,7 +38,8 @@ async fn list(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let per_family_max = count(&form, "limit_per_metric")?;
     let family = Some(form.first("metric")).filter(|metric| !metric.is_empty());
     let settings = ReadSettings::new(api, consistency, &form)?;
-    let answer = api.engine.as_query(tenants, |limiter| async move {
+    let held_bytes = form_bytes(&form, &[]);
+    let answer = api.engine.as_query_holding(tenants, held_bytes, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         let mut records = reads.index(tenants).metadata(family).await?;
         limiter.reserve(records.iter().map(record_bytes).sum())?;

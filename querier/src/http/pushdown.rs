@@ -26,6 +26,7 @@ use super::{QueryApi, typed};
 use crate::activity::Origin;
 use crate::federation::global::lists::GlobalIndex;
 use crate::query::pool::QueryMemory;
+use crate::query::waiting::selector_bytes;
 use crate::usage::ReaderKind;
 
 /// The most memory that decoding takes for each byte of a request: an empty message in a list has only two.
@@ -77,7 +78,8 @@ async fn list(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     }
     let is_archived =
         !matches!(query.subject, IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars);
-    let frames = api.engine.as_query(&tenants, |limiter| async move {
+    let held_bytes = selector_bytes(selectors.iter().flatten());
+    let frames = api.engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
         let mut warnings = vec![];
         if is_archived {
             api.engine.enter_archive_from(start_ms, &limiter).await?;

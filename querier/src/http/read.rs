@@ -37,6 +37,7 @@ use crate::encode::samples::{put_element, put_frames, put_series};
 use crate::engine::read::Pages;
 use crate::federation::global::SourceScope;
 use crate::query::value::{ResultRow, ResultRows};
+use crate::query::waiting::selector_bytes;
 use crate::storage::selection::StoredSelection;
 use crate::usage::ReaderKind;
 use external::ExternalLabels;
@@ -186,7 +187,8 @@ async fn samples(
     selections: Vec<Selection>,
 ) -> Result<Vec<u8>, Failure> {
     let engine = &*api.engine;
-    let response = engine.as_query(tenants, |limiter| async move {
+    let held_bytes = selector_bytes(selections.iter().flat_map(|it| &it.stored.matchers));
+    let response = engine.as_query_holding(tenants, held_bytes, |limiter| async move {
         let mut response = vec![];
         for Selection { stored, external, client } in selections {
             let mut result = vec![];
@@ -252,10 +254,13 @@ impl ChunkedAnswer {
                 let Some((selection, query)) = self.selections.next() else { return Ok(None) };
                 let Selection { stored, external, client } = selection;
                 let shown = external.clone();
-                let pages = engine.as_query(&self.tenants, |limiter| async move {
-                    let pages = engine.pages(stored, move |labels| shown.show(labels), &limiter);
-                    api.gather_list(pages).await
-                });
+                let held_bytes = selector_bytes(&stored.matchers);
+                let pages =
+                    engine.as_query_holding(&self.tenants, held_bytes, |limiter| async move {
+                        let pages =
+                            engine.pages(stored, move |labels| shown.show(labels), &limiter);
+                        api.gather_list(pages).await
+                    });
                 let pages = pages.await?.with_client(client);
                 self.current = Some((query, pages, external));
                 continue;

@@ -12,6 +12,7 @@ mod forms;
 mod limits;
 mod names;
 mod pushdown;
+mod queue;
 mod read;
 mod recorded_usage;
 mod report;

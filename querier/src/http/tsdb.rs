@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::form::Form;
 use super::{QueryApi, bad_data};
+use crate::query::waiting::form_bytes;
 
 /// The length of the lists unless told otherwise.
 const TOP: usize = 10;
@@ -82,7 +83,8 @@ async fn ask(api: &QueryApi, request: Request) -> Result<(Cardinality, Vec<Strin
         return Err(bad_data(format!("limit must not exceed {TOP_MAX}")));
     }
     let (client, tenants) = (&api.client, &tenants);
-    let answer = api.engine.as_query(tenants, |limiter| async move {
+    let held_bytes = form_bytes(&form, &[]);
+    let answer = api.engine.as_query_holding(tenants, held_bytes, |limiter| async move {
         // The values of all tenants have to meet.
         let bytes = (tenants.ids().len() - 1) * LABEL_PAIRS_MAX * PAIR_BYTES;
         limiter.reserve(bytes)?;

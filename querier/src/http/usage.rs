@@ -22,6 +22,7 @@ use super::form::Form;
 use super::{QueryApi, bad_data, bad_parameter, respond};
 use crate::engine::usage_report::UsageRequest;
 use crate::query::limiter::QueryLimiter;
+use crate::query::waiting::form_bytes;
 
 /// Enough for about 80,000 selectors.
 const BODY_BYTES_MAX: usize = 16 << 20;
@@ -69,7 +70,8 @@ async fn report_body(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     usage.matchers = optional(&form, "selector", parse_match)?.unwrap_or_default();
     usage.metrics = form.all("metric[]").map(str::to_owned).collect();
     let (limit, tenants) = (limit_or(&form, usize::MAX)?, Tenants::from(tenant.clone()));
-    let answer = api.engine.as_query(&tenants, |limiter| async move {
+    let held_bytes = form_bytes(&form, std::slice::from_ref(&usage.matchers));
+    let answer = api.engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
         let report = api.engine.usage_report(&tenant, &usage, api.clock.now_ms(), &limiter);
         let mut report = api.gather_list(Box::pin(report)).await?;
         report.metrics.truncate(limit);
@@ -104,7 +106,8 @@ async fn metric_names_body(api: &QueryApi, request: Request) -> Result<Body, Fai
         Matcher::new(METRIC_NAME, MatchOp::Regex, &format!(".*(?:{text}).*"))
     })?;
     let (limit, tenants) = (limit_or(&form, RECORDS_LIMIT)?, Tenants::from(tenant.clone()));
-    let answer = api.engine.as_query(&tenants, |limiter| async move {
+    let held_bytes = form_bytes(&form, &[]);
+    let answer = api.engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
         let now_ms = api.clock.now_ms();
         let mut report = Box::pin(api.engine.usage_by_name(&tenant, &usage, now_ms, &limiter)).await?;
         let total = report.metrics.len();

@@ -29,6 +29,7 @@ use tokio::time::Instant;
 use crate::config::Config;
 use crate::metrics::QuerierMetrics;
 use crate::query::limiter::timed_out;
+use crate::query::waiting::WaitingMemory;
 use slots::Slots;
 
 /// Admits the queries of one querier. Cheap to clone.
@@ -43,6 +44,8 @@ struct Shared {
     name: &'static str,
     /// Admits queries to the archive, if that is limited.
     archive: Option<Admission>,
+    /// `None` if waiting queries are not charged.
+    memory: Option<WaitingMemory>,
     running: Gauge,
     queued: Gauge,
 }
@@ -74,6 +77,8 @@ struct TenantQueue {
 pub(crate) struct AdmissionPermit {
     admission: Admission,
     tenants: Tenants,
+    /// The memory of its parameters, for the case that it waits again.
+    held_bytes: usize,
     /// Its slot for reading the archive.
     archive: Option<Box<Self>>,
 }
@@ -92,7 +97,15 @@ impl Shared {
         let queue =
             Mutex::new(WaitQueue { slots, tenants, queued: 0, reported: 0, next_number: 0 });
         let (running, queued) = (metrics.running.clone(), metrics.queued.clone());
-        Self { queue, queued_max, name: "query queue", archive: None, running, queued }
+        Self {
+            queue,
+            queued_max,
+            name: "query queue",
+            archive: None,
+            memory: None,
+            running,
+            queued,
+        }
     }
 
     /// Updates the metric of waiting queries, which the queues share.
@@ -109,9 +122,14 @@ impl Admission {
     }
 
     /// Neither one tenant nor the queries of the archive may take every slot.
-    pub(crate) fn for_users(config: &Config, metrics: &QuerierMetrics) -> Self {
-        let queue = |count| {
-            Shared::new(Slots::new(count, config.tenancy_enabled), config.queued_max, metrics)
+    pub(crate) fn for_users(
+        config: &Config,
+        memory: &WaitingMemory,
+        metrics: &QuerierMetrics,
+    ) -> Self {
+        let queue = |count| Shared {
+            memory: Some(memory.clone()),
+            ..Shared::new(Slots::new(count, config.tenancy_enabled), config.queued_max, metrics)
         };
         let archive = Shared {
             name: "query queue of the archive",
@@ -124,10 +142,15 @@ impl Admission {
     }
 
     /// The slots that SQL queries need in addition to an ordinary one; `None` if SQL is turned off.
-    pub(crate) fn for_sql(config: &Config, metrics: &QuerierMetrics) -> Option<Self> {
+    pub(crate) fn for_sql(
+        config: &Config,
+        memory: &WaitingMemory,
+        metrics: &QuerierMetrics,
+    ) -> Option<Self> {
         let slots = Slots::new(config.sql_concurrency_max, config.tenancy_enabled);
         let shared = Shared {
             name: "SQL query queue",
+            memory: Some(memory.clone()),
             // Its queries are counted by their ordinary slots.
             running: Gauge::default(),
             ..Shared::new(slots, config.queued_max, metrics)
@@ -135,24 +158,36 @@ impl Admission {
         (config.sql_concurrency_max > 0).then(|| Self(Arc::new(shared)))
     }
 
-    /// Waits for a permit until `deadline`. After it none is given, even if one is free: a small query would be done
-    /// before anything looked at the clock again.
-    ///
-    /// # Errors
-    /// When too many queries wait already, or the deadline passes.
+    /// As [`Admission::acquire_holding`], for a request without parameters.
     pub(crate) async fn acquire(
         &self,
         tenants: &Tenants,
         deadline: Instant,
     ) -> Result<AdmissionPermit, Failure> {
+        self.acquire_holding(tenants, 0, deadline).await
+    }
+
+    /// Waits for a permit until `deadline`. After it none is given, even if one is free: a small query would be done
+    /// before anything looked at the clock again. While the request waits, it is charged for parameters of `held_bytes`.
+    ///
+    /// # Errors
+    /// When too many queries wait already, there is no memory for another one, or the deadline passes.
+    pub(crate) async fn acquire_holding(
+        &self,
+        tenants: &Tenants,
+        held_bytes: usize,
+        deadline: Instant,
+    ) -> Result<AdmissionPermit, Failure> {
         if let Some(mut waiter) = self.enter(tenants)? {
+            let memory = self.0.memory.as_ref();
+            let _charge = memory.map(|it| it.charge(tenants, held_bytes)).transpose()?;
             match tokio::time::timeout_at(deadline, &mut waiter.admitted).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(self.refused()),
                 Err(_) => return Err(timed_out(self.0.name).failure),
             }
         }
-        let permit = self.permit(tenants);
+        let permit = self.permit(tenants, held_bytes);
         if Instant::now() < deadline {
             Ok(permit)
         } else {
@@ -179,9 +214,14 @@ impl Admission {
         Ok(Some(Waiter { admission: self, tenants, number, admitted }))
     }
 
-    fn permit(&self, tenants: &Tenants) -> AdmissionPermit {
+    fn permit(&self, tenants: &Tenants, held_bytes: usize) -> AdmissionPermit {
         self.0.running.inc();
-        AdmissionPermit { admission: self.clone(), tenants: tenants.clone(), archive: None }
+        AdmissionPermit {
+            admission: self.clone(),
+            tenants: tenants.clone(),
+            held_bytes,
+            archive: None,
+        }
     }
 
     /// Frees a slot of `tenants`, and admits the queries that may run now.
@@ -280,14 +320,15 @@ impl AdmissionPermit {
         let admission = self.admission.clone();
         let Some(archive) = &admission.0.archive else { return Ok(self) };
         let tenants = self.tenants.clone();
+        let held_bytes = self.held_bytes;
         let is_free = archive.0.queue.lock().slots.try_take(&tenants);
         if is_free {
-            self.archive = Some(Box::new(archive.permit(&tenants)));
+            self.archive = Some(Box::new(archive.permit(&tenants, held_bytes)));
             return Ok(self);
         }
         drop(self);
-        let slot = archive.acquire(&tenants, deadline).await?;
-        let mut permit = admission.acquire(&tenants, deadline).await?;
+        let slot = archive.acquire_holding(&tenants, held_bytes, deadline).await?;
+        let mut permit = admission.acquire_holding(&tenants, held_bytes, deadline).await?;
         permit.archive = Some(Box::new(slot));
         Ok(permit)
     }

@@ -147,7 +147,7 @@ fn share_exhausted() -> Failure {
     exhausted("the queries of this tenant use their whole share of the memory")
 }
 
-fn exhausted(what: &str) -> Failure {
+pub(super) fn exhausted(what: &str) -> Failure {
     let text = format!("{what} (--query.total-memory-bytes-max); please retry");
     Failure::new(FailureKind::Unavailable, "err-varve-total-query-memory", text)
 }

@@ -16,6 +16,7 @@ use crate::federation::global::lists::{GlobalIndex, text_bytes};
 use crate::federation::tenants::{FederatedIndex, SeriesQuery};
 use crate::http::QueryApi;
 use crate::query::lists::sort_distinct;
+use crate::query::waiting::selector_bytes;
 use crate::usage::ReaderKind;
 
 /// What is listed.
@@ -57,7 +58,8 @@ pub(super) async fn list(
             engine.usage().record_list(tenants, &query.matcher_sets, Some(name), &reader);
         }
     }
-    let list = engine.as_query(tenants, |limiter| async move {
+    let held_bytes = selector_bytes(&read.stored.matchers);
+    let list = engine.as_query_holding(tenants, held_bytes, |limiter| async move {
         engine.enter_archive_from(range.start_ms, &limiter).await?;
         let (incomplete, account) = (engine.watch_restore(range.start_ms), limiter.account());
         let stores = GlobalIndex { client: &*api.client, view: None, account: &account };

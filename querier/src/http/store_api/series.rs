@@ -18,6 +18,7 @@ use super::{entries_max, label_set};
 use crate::engine::read::Pages;
 use crate::engine::read::with_rollups::{StoredPage, StoredSeries};
 use crate::http::QueryApi;
+use crate::query::waiting::selector_bytes;
 use crate::usage::ReaderKind;
 
 /// A message ends after so many bytes of chunks. gRPC clients accept four times as much by default.
@@ -52,7 +53,8 @@ pub(super) async fn stream(
     engine.check_selectors(&tenants, std::slice::from_ref(&stored.matchers), range_ms)?;
     let reader = ReaderKind::RemoteRead.into();
     engine.usage().record(&tenants, &stored.matchers, LabelUse::ALL, &reader);
-    let pages = engine.as_query(&tenants, |limiter| async move {
+    let held_bytes = selector_bytes(&stored.matchers);
+    let pages = engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
         let pages = engine.pages(stored, move |labels| shown.show(labels), &limiter);
         query_api.gather_list(pages).await
     });

@@ -4,14 +4,21 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use chassis::memory::ProcessMemory;
 use futures::poll;
 
 use super::*;
+use crate::query::pool::QueryPool;
 
 type Waiting<'a> = Pin<Box<dyn Future<Output = Result<AdmissionPermit, Failure>> + Send + 'a>>;
 
 fn tenant(name: &str) -> Tenants {
     Tenants::parse(name).unwrap()
+}
+
+fn memory() -> WaitingMemory {
+    let pool = QueryPool::new(1 << 30, false, ProcessMemory::default());
+    WaitingMemory::new(&Config::default(), &pool)
 }
 
 fn soon() -> Instant {
@@ -124,7 +131,7 @@ async fn a_query_that_gives_up_keeps_no_permit() {
 
 fn for_users(concurrency_max: usize, tenancy_enabled: bool) -> Admission {
     let config = Config { concurrency_max, tenancy_enabled, ..Config::default() };
-    Admission::for_users(&config, &QuerierMetrics::default())
+    Admission::for_users(&config, &memory(), &QuerierMetrics::default())
 }
 
 /// Takes permits for `name` until one has to be waited for.
