@@ -28,7 +28,7 @@ const SLOWDOWN_MAX: u32 = 50;
 /// Good questions that tell how long one takes alone.
 const ALONE: usize = 200;
 
-/// The most memory that a node takes while it refuses what is bad: a few forms of 4 MiB, unpacked, and
+/// The most memory that a node takes while it refuses what is bad: a few forms of 10 MiB, unpacked, and
 /// what it has at rest.
 const MEMORY_BYTES_MAX: u64 = 400 << 20;
 

@@ -15,6 +15,8 @@ use testkit::trio::form;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
+#[path = "three_nodes/long_lists.rs"]
+mod long_lists;
 #[path = "three_nodes/short_lived_pods.rs"]
 mod short_lived_pods;
 #[path = "three_nodes/usage_report.rs"]

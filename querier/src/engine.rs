@@ -27,6 +27,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ::archive::incomplete::IncompleteReason;
+use chassis::blocking::regex_budget;
 use chassis::memory::ProcessMemory;
 use cluster::shards::QuerierPeers;
 use datafusion::error::Result as DataFusionResult;
@@ -40,7 +41,7 @@ use promql::annotation::render_some;
 use promql::ast::Expr;
 use promql::observe::StepMapping;
 use promql::op::OperatorRuntime;
-use promql::parse::parse;
+use promql::parse::parse_within;
 use promql::plan::{PlanContext, Program, Pushdown};
 use sources::Sources;
 use tokio::time::Instant;
@@ -275,7 +276,7 @@ impl QueryEngine {
     }
 
     fn parse(&self, text: &str) -> Result<Expr, Failure> {
-        parse(text, &self.features.parse)
+        parse_within(text, &self.features.parse, &mut regex_budget())
             .map_err(|errors| invalid(format!("invalid parameter \"query\": {errors}")))
     }
 
@@ -420,6 +421,9 @@ impl QueryEngine {
         limiter: Arc<QueryLimiter>,
         timings: Timings,
     ) -> Result<(Program, Execution), Failure> {
+        limiter.reserve_regexes(
+            expr.selectors().into_iter().flatten().chain(query.filter.parts().iter().flatten()),
+        )?;
         let mut context = self.plan_context(query, &*limiter);
         let mut program = Program::plan(&query.text, expr, &context)?;
         let is_external = |name: &str| {

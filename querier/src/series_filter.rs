@@ -12,12 +12,13 @@
 
 use std::hash::{Hash, Hasher};
 
+use chassis::blocking::regex_budget;
 use chassis::form::{Form, bad_data, bad_parameter};
 use model::labels::METRIC_NAME;
 use model::matcher::satisfies;
 use model::{Failure, Labels, MatchOp, Matcher};
 use promql::check::selects_all;
-use promql::parse::parse_selector;
+use promql::parse::parse_selector_within;
 
 const EXTRA_FILTERS: &str = "extra_filters[]";
 
@@ -27,8 +28,8 @@ const PARTS_MAX: usize = 64;
 /// The most matchers in all parameters together.
 const MATCHERS_MAX: usize = 256;
 
-/// The most text in all parameters together.
-const TEXT_BYTES_MAX: usize = 64 << 10;
+/// The most text in all parameters together. A list of 10,000 names fits.
+const TEXT_BYTES_MAX: usize = 1 << 20;
 
 /// The most memory for the copies of the matchers that the selectors of one request get.
 const COPIES_BYTES_MAX: usize = 16 << 20;
@@ -68,7 +69,9 @@ impl SeriesFilter {
             return Err(too_complex());
         }
         let labels = labels.into_iter().map(label).collect::<Result<Vec<_>, _>>()?;
-        let filters = filters.into_iter().map(parse_selector).collect::<Result<Vec<_>, _>>();
+        let mut budget = regex_budget();
+        let filters = filters.into_iter().map(|text| parse_selector_within(text, &mut budget));
+        let filters = filters.collect::<Result<Vec<_>, _>>();
         let filters = filters.map_err(|errors| bad_parameter(EXTRA_FILTERS, errors))?;
         if labels.len() + filters.iter().map(Vec::len).sum::<usize>() > MATCHERS_MAX {
             return Err(too_complex());
@@ -217,6 +220,7 @@ fn too_complex() -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use promql::parse::parse_selector;
     use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
 
     use super::*;

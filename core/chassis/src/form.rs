@@ -19,8 +19,8 @@ use model::{Failure, FailureKind};
 use crate::access::{Login, LoginMatchers};
 pub(crate) use series_filters::RejectsSeriesFilters;
 
-/// The largest form. A query may have 1 MiB, and each of its bytes may be escaped.
-const FORM_BYTES_MAX: usize = 4 << 20;
+/// The largest form. This is the limit of Prometheus, and leaves room for escapes in a query of 4 MiB.
+const FORM_BYTES_MAX: usize = 10 << 20;
 
 /// The most pairs of a form or a query string, as in Go. In memory, each is much larger than the two bytes that it may
 /// come as.

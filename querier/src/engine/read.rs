@@ -215,6 +215,7 @@ impl QueryEngine {
         let StoredSelection { tenants, range, .. } = &selection;
         let range_ms = range.end_ms.saturating_sub(range.start_ms);
         self.allowance.check_length(tenants.ids(), range_ms)?;
+        limiter.reserve_regexes(&selection.matchers)?;
         let (mut parts, mut stored) = (selection.parts(), vec![]);
         if !selection.range.is_empty() {
             self.enter_archive_from(selection.range.start_ms, limiter).await?;

@@ -107,6 +107,7 @@ impl QueryEngine {
             self.allowance.check_length(tenants.ids(), length_ms)?;
             // As the planner does for a subquery: a row must fit before anything allocates one.
             limiter.reserve(grid.steps * size_of::<f64>())?;
+            limiter.reserve_regexes(&fragment.selector.matchers)?;
             self.enter_archive_from(fragment.needs().start_ms, &limiter).await?;
             let (offload, stop) = (Offload::default(), limiter.stop().clone());
             let execution = Execution {

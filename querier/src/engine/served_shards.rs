@@ -37,6 +37,7 @@ impl ShardRunner for QueryEngine {
         let limiter = Arc::new(limiter);
         request.fragment.account = limiter.account();
         request.fragment.account.reserve(request.bytes())?;
+        limiter.reserve_regexes(&request.fragment.selector.matchers)?;
         let stop = limiter.stop().clone().drop_guard();
         let serving = Box::pin(serve_shard(self.shared.cache.origin(), request));
         let messages = finish_by(deadline, serving).await?;

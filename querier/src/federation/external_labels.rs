@@ -242,7 +242,11 @@ fn on_original(matcher: &Matcher, name: &str, value: &str) -> Vec<Matcher> {
         (true, false, MatchOp::Equal | MatchOp::Regex) => {
             let quoted = value.replace(r"\E", r"\E\\E\Q");
             let either = format!(r"(?:{})|\Q{quoted}\E", matcher.value());
-            vec![Matcher::new(name, MatchOp::Regex, &either).unwrap_or(same)]
+            vec![
+                chassis::blocking::regex_budget()
+                    .matcher(name, MatchOp::Regex, &either)
+                    .unwrap_or(same),
+            ]
         }
         // A negated regular expression cannot have an exception, so it sees the stored value.
         _ => vec![same],

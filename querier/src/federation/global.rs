@@ -26,10 +26,11 @@ mod stores;
 
 use std::sync::Arc;
 
+use chassis::blocking::regex_budget;
 use cluster::client::reads::SourceResolution;
 use model::{Matcher, TenantId, Tenants, TimeRange};
 use parking_lot::Mutex;
-use promql::parse::parse_selector;
+use promql::parse::parse_selector_within;
 use sources::varve::ServeOptions;
 use sources::{Source, SourceSet};
 use tokio::time::Instant;
@@ -196,7 +197,9 @@ impl SourceView {
     /// The selectors of `storeMatch[]`, if `tenant` has sources to choose from.
     fn store_selectors(&self, tenant: &TenantId) -> Vec<Vec<Matcher>> {
         let texts = self.options.store_matchers.iter();
-        let selectors: Vec<_> = texts.filter_map(|text| parse_selector(text).ok()).collect();
+        let selectors: Vec<_> = texts
+            .filter_map(|text| parse_selector_within(text, &mut regex_budget()).ok())
+            .collect();
         if !selectors.is_empty() && !self.has_sources(tenant) {
             self.warn_of_parameter("\"storeMatch[]\" was ignored, because there are no sources");
             return vec![];

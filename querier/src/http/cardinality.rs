@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::response::Response;
+use chassis::blocking::regex_budget;
 use chassis::limits::TenantLimits;
 use chassis::status::text;
 use chassis::tenant;
@@ -20,7 +21,7 @@ use cluster::client::{
 use model::labels::METRIC_NAME;
 use model::{Failure, FailureKind, TenantId, TimeRange};
 use promql::op::OperatorRuntime;
-use promql::parse::{MatchError, parse_match};
+use promql::parse::{MatchError, parse_match_within};
 use promql::roster::labels_bytes;
 use serde::Serialize;
 
@@ -216,7 +217,8 @@ impl CardinalityRequest {
 
     /// The series that the request is about.
     fn series(&self, api: &QueryApi, method: CountMethod) -> Result<SeriesRequest, Failure> {
-        let selector = self.single("selector")?.map(parse_match).transpose();
+        let parse = |text| parse_match_within(text, &mut regex_budget());
+        let selector = self.single("selector")?.map(parse).transpose();
         let selector = selector.map_err(|error| {
             let why = match error {
                 MatchError::Everything => {

@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, HeaderValue};
+use chassis::blocking::regex_budget;
 use cluster::client::IngesterReader;
 use cluster::client::reads::{
     Consistency, ConsistencyError, Omissions, ReadOptions, SourceResolution,
 };
 use model::Failure;
 use model::labels::METRIC_NAME;
-use promql::parse::parse_selector;
+use promql::parse::parse_selector_within;
 use sources::varve::CALLER_HEADER;
 
 use super::form::Form;
@@ -170,6 +171,7 @@ pub(super) fn flag(form: &Form, name: &str) -> Result<Option<bool>, Failure> {
 
 fn store_matchers(form: &Form) -> Result<Vec<String>, Failure> {
     let (parameter, mut selectors) = ("storeMatch[]", Vec::new());
+    let mut budget = regex_budget();
     for text in form.all(parameter).filter(|text| !text.is_empty()) {
         if selectors.len() == STORE_MATCHERS_MAX {
             return Err(bad_parameter(
@@ -177,7 +179,8 @@ fn store_matchers(form: &Form) -> Result<Vec<String>, Failure> {
                 format!("more than {STORE_MATCHERS_MAX} selectors"),
             ));
         }
-        parse_selector(text).map_err(|error| bad_parameter(parameter, error))?;
+        parse_selector_within(text, &mut budget)
+            .map_err(|error| bad_parameter(parameter, error))?;
         selectors.push(text.to_owned());
     }
     Ok(selectors)

@@ -7,10 +7,11 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use chassis::blocking::regex_budget;
 use cluster::client::SeriesExemplars;
 use model::{Failure, Matcher, TimeRange};
 use promql::op::OperatorRuntime;
-use promql::parse::parse;
+use promql::parse::parse_within;
 
 use super::consistency::{ConsistencyHeader, ReadSettings};
 use super::form::Form;
@@ -42,7 +43,7 @@ async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure>
     if end_ms < start_ms {
         return Err(bad_data("end timestamp must not be before start timestamp"));
     }
-    let expr = parse(form.first("query"), &api.engine.features().parse)
+    let expr = parse_within(form.first("query"), &api.engine.features().parse, &mut regex_budget())
         .map_err(|errors| bad_data(errors.to_string()))?;
     api.engine.usage().record_expr(tenants, &expr, &reader);
     let matcher_sets: Vec<_> = expr.selectors().into_iter().map(<[Matcher]>::to_vec).collect();

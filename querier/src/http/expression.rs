@@ -8,10 +8,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
+use chassis::blocking::regex_budget;
 use model::Failure;
 use promql::ast::Expr;
 use promql::json::describe;
-use promql::parse::parse;
+use promql::parse::parse_within;
 use promql::pretty::Pretty;
 
 use super::form::Form;
@@ -37,6 +38,6 @@ pub(super) async fn describe_tree(State(api): State<Arc<QueryApi>>, request: Req
 
 async fn read(api: &QueryApi, request: Request) -> Result<Expr, Failure> {
     let form = Form::read(request).await?;
-    parse(form.first("query"), &api.engine.features().parse)
+    parse_within(form.first("query"), &api.engine.features().parse, &mut regex_budget())
         .map_err(|errors| bad_parameter("query", errors))
 }

@@ -6,9 +6,10 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
+use chassis::blocking::regex_budget;
 use chassis::status::text;
 use model::{Failure, TimeRange};
-use promql::parse::parse_selector;
+use promql::parse::parse_selector_within;
 use promql::usage::LabelUse;
 
 use super::accept::Accepted;
@@ -32,7 +33,9 @@ async fn answer(api: &QueryApi, request: Request) -> Result<Response, Failure> {
     let tenants = api.tenants(&request)?;
     let (syntax, escaping) = negotiate(request.headers());
     let form = Form::read(request).await?.whole()?;
-    let matcher_sets = selectors(&form).map(parse_selector).collect::<Result<Vec<_>, _>>();
+    let mut budget = regex_budget();
+    let matcher_sets = selectors(&form).map(|text| parse_selector_within(text, &mut budget));
+    let matcher_sets = matcher_sets.collect::<Result<Vec<_>, _>>();
     let matcher_sets = matcher_sets.map_err(|errors| bad_data(errors.to_string()))?;
     api.engine.check_selectors(&tenants, &matcher_sets, 0)?;
     for matchers in &matcher_sets {
@@ -51,6 +54,7 @@ async fn answer(api: &QueryApi, request: Request) -> Result<Response, Failure> {
     let (engine, external) = (&*api.engine, &api.config.external_labels);
     let held_bytes = form_bytes(&form, &matcher_sets);
     let body = engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
+        limiter.reserve_regexes(selections.iter().flat_map(|it| &it.matchers))?;
         let mut newest = vec![];
         for selection in &selections {
             newest.push(engine.newest(selection, Arc::clone(&limiter)).await?);

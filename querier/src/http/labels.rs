@@ -10,10 +10,11 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
+use chassis::blocking::regex_budget;
 use model::labels::METRIC_NAME;
-use model::{Failure, Matcher, TimeRange};
+use model::{Failure, TimeRange};
 use promql::op::OperatorRuntime;
-use promql::parse::parse_match;
+use promql::parse::parse_match_within;
 use promql::roster::labels_bytes;
 
 use super::consistency::{ConsistencyHeader, ReadSettings};
@@ -87,6 +88,7 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
     let held_bytes = form_bytes(&form, &query.series.matcher_sets);
     let answer = api.engine.as_query_holding(tenants, held_bytes, |limiter| async move {
+        limiter.reserve_regexes(query.series.matcher_sets.iter().flatten())?;
         let reads = ListReads::with_archive(api, &settings, &limiter, query.series.range).await?;
         let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let mut series = api.gather_list(reads.index(tenants).series(&query.series)).await?;
@@ -121,6 +123,7 @@ async fn list_texts(api: &QueryApi, name: Option<&str>, request: Request) -> Res
     query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
     let held_bytes = form_bytes(&form, &query.series.matcher_sets);
     let answer = api.engine.as_query_holding(tenants, held_bytes, |limiter| async move {
+        limiter.reserve_regexes(query.series.matcher_sets.iter().flatten())?;
         let reads = ListReads::with_archive(api, &settings, &limiter, query.series.range).await?;
         let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let mut texts = match name {
@@ -147,7 +150,11 @@ impl LabelQuery {
         let limit = limit_of(form)?;
         let start_ms = time_or(form, "start", TimeRange::ALL.start_ms)?;
         let end_ms = time_or(form, "end", TimeRange::ALL.end_ms)?;
-        let matcher_sets = selectors(form).map(|text| matchers(text).map_err(&blame));
+        let mut budget = regex_budget();
+        let matcher_sets = selectors(form).map(|text| {
+            parse_match_within(text, &mut budget)
+                .map_err(|error| blame(bad_data(error.to_string())))
+        });
         let matcher_sets = matcher_sets.collect::<Result<_, Failure>>()?;
         let (range, wanted) = (TimeRange::new(start_ms, end_ms), one_more(limit));
         Ok(Self { series: SeriesQuery { matcher_sets, range, limit: wanted }, limit })
@@ -157,8 +164,4 @@ impl LabelQuery {
 /// The values of `match[]`, and of `match`, which VictoriaMetrics accepts too.
 pub(super) fn selectors(form: &Form) -> impl Iterator<Item = &str> {
     form.all("match[]").chain(form.all("match"))
-}
-
-fn matchers(text: &str) -> Result<Vec<Matcher>, Failure> {
-    parse_match(text).map_err(|error| bad_data(error.to_string()))
 }

@@ -80,6 +80,7 @@ async fn list(api: &QueryApi, request: Request) -> Result<Body, Failure> {
         !matches!(query.subject, IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars);
     let held_bytes = selector_bytes(selectors.iter().flatten());
     let frames = api.engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
+        limiter.reserve_regexes(query.request.matcher_sets.iter().flatten())?;
         let mut warnings = vec![];
         if is_archived {
             api.engine.enter_archive_from(start_ms, &limiter).await?;

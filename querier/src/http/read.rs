@@ -17,11 +17,13 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use bytes::Bytes;
+use chassis::blocking::regex_budget;
 use chassis::status::text;
 use cluster::client::IngesterReader;
 use cluster::client::reads::{ReadOptions, SourceResolution};
 use futures::stream::{self, BoxStream, StreamExt};
 use model::failure::FailureCause;
+use model::matcher::RegexBudget;
 use model::{Failure, FailureKind, Labels, MatchOp, Matcher, Tenants, TimeRange};
 use promql::op::OperatorRuntime;
 use promql::usage::LabelUse;
@@ -89,7 +91,9 @@ async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failur
     };
     let request = read_request(request.into_body()).await?;
     let form = negotiate(&request.accepted_response_types)?;
-    let selections = request.queries.into_iter().map(|query| select(&tenants, query, &external));
+    let mut budget = regex_budget();
+    let selections =
+        request.queries.into_iter().map(|query| select(&tenants, query, &external, &mut budget));
     let mut selections = selections.collect::<Result<Vec<_>, Failure>>()?;
     for Selection { stored, .. } in &selections {
         let range_ms = stored.range.end_ms.saturating_sub(stored.range.start_ms);
@@ -149,19 +153,24 @@ fn negotiate(accepted: &[i32]) -> Result<ResponseType, Failure> {
     })
 }
 
-fn select(tenants: &Tenants, query: Query, external: &Labels) -> Result<Selection, Failure> {
+fn select(
+    tenants: &Tenants,
+    query: Query,
+    external: &Labels,
+    budget: &mut RegexBudget,
+) -> Result<Selection, Failure> {
     let (start_ms, end_ms) = (query.start_timestamp_ms, query.end_timestamp_ms);
     let range = TimeRange::new(clamp_time(start_ms), clamp_time(end_ms));
     let (mut external, mut matchers) = (ExternalLabels::new(external.clone()), vec![]);
     for asked in &query.matchers {
-        let stored = external.stored(matcher(asked)?);
+        let stored = external.stored(matcher(asked, budget)?, budget);
         matchers.extend(stored.map_err(|error| malformed(error.to_string()))?);
     }
     let stored = StoredSelection { tenants: tenants.clone(), matchers, range };
     Ok(Selection { stored, external, client: None })
 }
 
-fn matcher(matcher: &LabelMatcher) -> Result<Matcher, Failure> {
+fn matcher(matcher: &LabelMatcher, budget: &mut RegexBudget) -> Result<Matcher, Failure> {
     let op = match Type::try_from(matcher.r#type) {
         Ok(Type::Eq) => MatchOp::Equal,
         Ok(Type::Neq) => MatchOp::NotEqual,
@@ -169,7 +178,7 @@ fn matcher(matcher: &LabelMatcher) -> Result<Matcher, Failure> {
         Ok(Type::Nre) => MatchOp::NotRegex,
         Err(_) => return Err(malformed("invalid matcher type")),
     };
-    Matcher::new(&matcher.name, op, &matcher.value).map_err(|error| malformed(error.to_string()))
+    budget.matcher(&matcher.name, op, &matcher.value).map_err(|error| malformed(error.to_string()))
 }
 
 fn corrupt() -> Failure {

@@ -10,6 +10,7 @@ mod fan_out;
 mod federate;
 mod forms;
 mod limits;
+mod long_lists;
 mod names;
 mod pushdown;
 mod queue;

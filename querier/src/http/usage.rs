@@ -8,12 +8,13 @@ use axum::extract::{Request, State};
 use axum::http::header;
 use axum::response::Response;
 use bytes::Bytes;
+use chassis::blocking::regex_budget;
 use chassis::status::Success;
 use chassis::tenant;
 use model::labels::METRIC_NAME;
 use model::time::parse_duration_ms;
 use model::{Failure, MatchOp, Matcher, TenantId, Tenants};
-use promql::parse::parse_match;
+use promql::parse::parse_match_within;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -67,7 +68,8 @@ pub(super) async fn metric_names(State(api): State<Arc<QueryApi>>, request: Requ
 async fn report_body(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let Parameters { tenant, form, mut usage, .. } =
         Parameters::read(api, request, UsageRequest::default()).await?;
-    usage.matchers = optional(&form, "selector", parse_match)?.unwrap_or_default();
+    let parse = |text: &str| parse_match_within(text, &mut regex_budget());
+    usage.matchers = optional(&form, "selector", parse)?.unwrap_or_default();
     usage.metrics = form.all("metric[]").map(str::to_owned).collect();
     let (limit, tenants) = (limit_or(&form, usize::MAX)?, Tenants::from(tenant.clone()));
     let held_bytes = form_bytes(&form, std::slice::from_ref(&usage.matchers));
@@ -146,9 +148,10 @@ impl Parameters {
         usage.lookback_ms =
             optional(&form, "lookback", parse_duration_ms)?.unwrap_or(usage.lookback_ms);
         for text in form.all("ignore[]") {
-            usage
-                .ignored
-                .push(parse_match(text).map_err(|error| bad_parameter("ignore[]", error))?);
+            usage.ignored.push(
+                parse_match_within(text, &mut regex_budget())
+                    .map_err(|error| bad_parameter("ignore[]", error))?,
+            );
             if usage.ignored.iter().map(Vec::len).sum::<usize>() > IGNORED_MATCHERS_MAX {
                 return Err(bad_parameter(
                     "ignore[]",

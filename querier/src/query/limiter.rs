@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use datafusion::execution::memory_pool::MemoryReservation;
-use model::{Failure, FailureKind, TenantId, TimestampMs};
+use model::matcher::large_regex_bytes;
+use model::{Failure, FailureKind, Matcher, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use promql::account::Account;
 use promql::annotation::{Annotation, AnnotationSet};
@@ -152,6 +153,20 @@ impl QueryLimiter {
     /// result is dropped.
     pub(crate) fn split_off(&self, bytes: usize) -> MemoryReservation {
         self.memory.reservation.split(bytes)
+    }
+
+    /// Charges for the large compiled expressions among `matchers`.
+    ///
+    /// # Errors
+    /// When the query has no memory left for them.
+    pub(crate) fn reserve_regexes<'a>(
+        &self,
+        matchers: impl IntoIterator<Item = &'a Matcher>,
+    ) -> Result<(), OpError> {
+        match large_regex_bytes(matchers) {
+            0 => Ok(()),
+            bytes => self.reserve(bytes),
+        }
     }
 
     /// Charges for a finished answer until its last byte is sent.

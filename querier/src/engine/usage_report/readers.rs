@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
+use chassis::blocking::regex_budget;
 use chassis::form::bad_data;
 use futures::future::BoxFuture;
 use model::labels::METRIC_NAME;
+use model::matcher::large_regex_bytes;
 use model::tenant::TENANT_LABEL;
 use model::time::format_duration;
 use model::{Failure, MatchOp, Matcher, TenantId, Tenants, TimestampMs};
@@ -28,8 +30,9 @@ const CONCLUSIVE_MS: i64 = 7 * DAY_MS;
 /// The stored start of recording is the first flush. Reads of up to this time before it show the real start.
 const FIRST_FLUSH_MS: i64 = 10 * 60_000;
 
-/// Regular expressions do not report their size, so each is charged the first of these limits that it fits.
-const REGEX_BYTES: [usize; 2] = [32 << 10, 1 << 20];
+/// Regular expressions do not report their size, so each is charged the lower of these limits that it fits.
+const REGEX_BYTES: usize = 1 << 20;
+const SMALL_REGEX_BYTES: usize = 32 << 10;
 
 /// Memory for each byte of declared readers, once they are parsed.
 const DECLARED_EXPANSION: usize = 12;
@@ -284,11 +287,11 @@ fn compile(
     limiter.check()?;
     let op = MatchOp::ALL.into_iter().find(|op| op.symbol() == symbol.as_str());
     let op = op.ok_or_else(|| invalid(format!("unknown match operator {symbol:?}")))?;
-    let within = |bytes| Matcher::with_size_limit(name, op, value, bytes).map(|it| (it, bytes));
-    let (matcher, bytes) =
-        within(REGEX_BYTES[0]).or_else(|_| within(REGEX_BYTES[1])).map_err(invalid)?;
+    let small = Matcher::with_size_limit(name, op, value, SMALL_REGEX_BYTES);
+    let bytes = if small.is_ok() { SMALL_REGEX_BYTES } else { REGEX_BYTES };
+    let matcher = small.or_else(|_| regex_budget().matcher(name, op, value)).map_err(invalid)?;
     if matches!(op, MatchOp::Regex | MatchOp::NotRegex) {
-        limiter.reserve(bytes)?;
+        limiter.reserve(bytes.max(large_regex_bytes([&matcher])))?;
     }
     Ok(matcher)
 }

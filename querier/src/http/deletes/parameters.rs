@@ -3,11 +3,12 @@
 use axum::body::HttpBody as _;
 use axum::extract::Request;
 use axum::http::header;
+use chassis::blocking::regex_budget;
 use chassis::form::{Form, bad_data, bad_parameter};
 use model::deletes::{DELETE_BYTES_MAX, Delete, DeleteRefusal};
 use model::labels::METRIC_NAME;
 use model::{Failure, MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
-use promql::parse::parse_match;
+use promql::parse::parse_match_within;
 
 use crate::http::query::time_or;
 use crate::http::time::clamp_time;
@@ -65,7 +66,9 @@ pub(super) fn series_delete(
     if bytes > DELETE_BYTES_MAX {
         return Err(DeleteRefusal::TooLarge(bytes).into());
     }
-    let selectors: Result<Vec<_>, _> = form.all("match[]").map(parse_match).collect();
+    let mut budget = regex_budget().for_storage();
+    let selectors = form.all("match[]").map(|text| parse_match_within(text, &mut budget));
+    let selectors: Result<Vec<_>, _> = selectors.collect();
     let selectors = selectors.map_err(|error| bad_parameter("match[]", error))?;
     if selectors.iter().any(|it| it.iter().all(matches_all)) {
         let why = "it matches all series; use `varve delete tenant` or /api/v1/admin/tsdb/delete_tenant, with start and end for a time range";
@@ -135,6 +138,8 @@ fn probes() -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
+    use promql::parse::parse_match;
+
     use super::*;
 
     #[test]

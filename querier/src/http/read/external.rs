@@ -13,7 +13,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use model::matcher::{MatcherError, quote_meta};
+use model::matcher::{MatcherError, RegexBudget, quote_meta};
 use model::{Labels, LabelsBuilder, MatchOp, Matcher};
 
 use crate::series_filter::SeriesFilter;
@@ -45,13 +45,14 @@ impl ExternalLabels {
     pub(in crate::http) fn stored(
         &mut self,
         matcher: Matcher,
+        budget: &mut RegexBudget,
     ) -> Result<Vec<Matcher>, MatcherError> {
         let name = matcher.name();
         let Some(value) = self.labels.get(name) else { return Ok(vec![matcher]) };
         Ok(match (matcher.matches(value), matcher.matches_empty()) {
             (true, false) => match matcher.op() {
-                MatchOp::Equal => vec![or_empty(name, &quote_meta(matcher.value()))?],
-                MatchOp::Regex => vec![or_empty(name, matcher.value())?],
+                MatchOp::Equal => vec![or_empty(name, &quote_meta(matcher.value()), budget)?],
+                MatchOp::Regex => vec![or_empty(name, matcher.value(), budget)?],
                 // `!=""`: to a reader the label is never absent.
                 MatchOp::NotEqual => vec![],
                 MatchOp::NotRegex => {
@@ -84,8 +85,12 @@ impl ExternalLabels {
 }
 
 /// A matcher for the values of `expression`, and for series without the label.
-fn or_empty(name: &str, expression: &str) -> Result<Matcher, MatcherError> {
-    Matcher::new(name, MatchOp::Regex, &format!("|{expression}"))
+fn or_empty(
+    name: &str,
+    expression: &str,
+    budget: &mut RegexBudget,
+) -> Result<Matcher, MatcherError> {
+    budget.matcher(name, MatchOp::Regex, &format!("|{expression}"))
 }
 
 #[cfg(test)]
@@ -121,7 +126,7 @@ mod tests {
             let labels = of_cluster(stored);
             let mut external = ExternalLabels::new(Labels::from_pairs([("cluster", external)]));
             let is_found = external
-                .stored(asked.clone())
+                .stored(asked.clone(), &mut RegexBudget::default())
                 .unwrap()
                 .iter()
                 .all(|matcher| matcher.matches(labels.get(matcher.name()).unwrap_or_default()));

@@ -1,10 +1,11 @@
 //! Thanos' services for metadata and exemplars. Their routes reject logins with matchers.
 
 use async_trait::async_trait;
+use chassis::blocking::regex_budget;
 use futures::stream::{self, BoxStream, StreamExt};
 use model::{Failure, Tenants};
 use promql::op::OperatorRuntime;
-use promql::parse::parse;
+use promql::parse::parse_within;
 use proto::thanos as pb;
 use proto::thanos::exemplars_server::Exemplars;
 use proto::thanos::metadata_server::Metadata;
@@ -40,7 +41,8 @@ impl Exemplars for StoreApi {
         request: Request<pb::ExemplarsRequest>,
     ) -> Result<Response<Self::ExemplarsStream>, Status> {
         let (caller, asked) = caller(&self.api, request).map_err(status)?;
-        let expr = parse(&asked.query, &self.api.engine.features().parse);
+        let expr =
+            parse_within(&asked.query, &self.api.engine.features().parse, &mut regex_budget());
         let expr = expr.map_err(|errors| status(malformed(errors.to_string())))?;
         let select = |matchers| caller.select_by(matchers, (asked.start, asked.end), &[]);
         let reads: Result<Vec<_>, Failure> = expr.selectors().into_iter().map(select).collect();

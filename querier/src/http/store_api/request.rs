@@ -10,7 +10,9 @@ use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
+use chassis::blocking::regex_budget;
 use chassis::form::Form;
+use model::matcher::RegexBudget;
 use model::{Failure, FailureKind, Labels, MatchOp, Matcher, Tenants, TimeRange, TimestampMs};
 use proto::thanos as pb;
 use proto::thanos::label_matcher::Type;
@@ -122,7 +124,9 @@ impl StoreCaller {
         times_ms: (TimestampMs, TimestampMs),
         replica_labels: &[String],
     ) -> Result<StoreRead, Failure> {
-        let matchers = matchers.iter().map(matcher).collect::<Result<Vec<_>, Failure>>()?;
+        let mut budget = regex_budget();
+        let matchers = matchers.iter().map(|it| matcher(it, &mut budget));
+        let matchers = matchers.collect::<Result<Vec<_>, Failure>>()?;
         self.select_by(&matchers, times_ms, replica_labels)
     }
 
@@ -134,8 +138,9 @@ impl StoreCaller {
         replica_labels: &[String],
     ) -> Result<StoreRead, Failure> {
         let (mut external, mut matchers) = (ExternalLabels::new(self.external.clone()), vec![]);
+        let mut budget = regex_budget();
         for matcher in asked {
-            let stored = external.stored(matcher.clone());
+            let stored = external.stored(matcher.clone(), &mut budget);
             matchers.extend(stored.map_err(|error| malformed(error.to_string()))?);
         }
         matchers.extend_from_slice(&self.required);
@@ -166,7 +171,7 @@ impl LabelView {
     }
 }
 
-fn matcher(matcher: &pb::LabelMatcher) -> Result<Matcher, Failure> {
+fn matcher(matcher: &pb::LabelMatcher, budget: &mut RegexBudget) -> Result<Matcher, Failure> {
     let op = match Type::try_from(matcher.r#type) {
         Ok(Type::Eq) => MatchOp::Equal,
         Ok(Type::Neq) => MatchOp::NotEqual,
@@ -174,7 +179,7 @@ fn matcher(matcher: &pb::LabelMatcher) -> Result<Matcher, Failure> {
         Ok(Type::Nre) => MatchOp::NotRegex,
         Err(_) => return Err(malformed("invalid matcher type")),
     };
-    Matcher::new(&matcher.name, op, &matcher.value).map_err(|error| malformed(error.to_string()))
+    budget.matcher(&matcher.name, op, &matcher.value).map_err(|error| malformed(error.to_string()))
 }
 
 pub(super) fn malformed(why: impl Into<String>) -> Failure {

@@ -388,7 +388,7 @@ async fn a_form_of_too_many_pairs_has_none() {
 #[tokio::test]
 async fn a_form_that_is_too_large_is_refused() {
     for media_type in [URL_ENCODED, "multipart/form-data; boundary=x"] {
-        let (status, body) = post_form(QUERY, media_type, vec![b'x'; 5 << 20].into()).await;
+        let (status, body) = post_form(QUERY, media_type, vec![b'x'; 11 << 20].into()).await;
         assert!(status == 413 && body.contains("form is larger than"), "{status} {body}");
     }
 }
