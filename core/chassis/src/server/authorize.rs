@@ -33,6 +33,8 @@ pub(super) struct ServedRoutes {
     reach: Reach,
     /// Handlers keep whole bodies in memory, and there can be many more connections than memory for them.
     large_bodies: Semaphore,
+    /// The same for reads. Queued queries keep their permits, and must not make alerts wait.
+    large_reads: Semaphore,
 }
 
 /// A request that changes something. It is in the audit log even if its caller hangs up before there is an answer.
@@ -40,7 +42,20 @@ struct AuditedRequest(AuditRecord);
 
 impl ServedRoutes {
     pub(super) fn new(table: RouteTable, reach: &Reach) -> Self {
-        Self { table, reach: reach.clone(), large_bodies: Semaphore::new(LARGE_REQUESTS_MAX) }
+        Self {
+            table,
+            reach: reach.clone(),
+            large_bodies: Semaphore::new(LARGE_REQUESTS_MAX),
+            large_reads: Semaphore::new(LARGE_REQUESTS_MAX),
+        }
+    }
+
+    /// The permits for a large body of a request that needs this permission.
+    const fn body_permits(&self, needed: Requirement) -> &Semaphore {
+        match needed {
+            Requirement::Right(Right::Read) => &self.large_reads,
+            _ => &self.large_bodies,
+        }
     }
 
     /// The route that `request` has matched: its path without any prefix, and who may call it.
@@ -73,7 +88,7 @@ impl ServedRoutes {
         let response = match refusal {
             Some(refusal) => refusal,
             None if has_large_body(access, &request) => {
-                let _permit = self.large_bodies.acquire().await;
+                let _permit = self.body_permits(access.needed(request.method())).acquire().await;
                 next.run(request).await
             }
             None => next.run(request).await,
@@ -237,3 +252,19 @@ impl Drop for AuditedRequest {
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queued_queries_leave_room_for_the_bodies_of_alerts() {
+        let origins = ".*".parse().unwrap();
+        let reach = Reach { prefix: String::new(), origins, has_admin_api: false };
+        let routes = ServedRoutes::new(RouteTable::default(), &reach);
+        let take = |right| routes.body_permits(Requirement::Right(right)).try_acquire().ok();
+        let queries: Vec<_> = std::iter::from_fn(|| take(Right::Read)).collect();
+        assert_eq!(queries.len(), LARGE_REQUESTS_MAX);
+        assert!(take(Right::Rules).is_some());
+    }
+}
