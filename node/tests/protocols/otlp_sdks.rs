@@ -12,7 +12,7 @@ use crate::senders::{node_js, python, run, snippet};
 
 const MANUAL: &str = include_str!("../../../docs/operations/opentelemetry.md");
 
-/// What identifies the manual's blocks of environment variables.
+/// Texts that identify the manual's blocks of environment variables.
 const BASIC: &str = "OTEL_SERVICE_NAME";
 const GRPC: &str = "PROTOCOL=grpc";
 const LOGIN: &str = "Bearer";

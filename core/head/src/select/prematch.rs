@@ -101,7 +101,8 @@ mod tests {
 
     fn write(rig: &mut TestHead, ids: std::ops::Range<u32>) {
         let sample = |id: u32| {
-            let (id, host) = (id.to_string(), (id % 100).to_string());
+            let id = id.to_string();
+            let host = (id % 100).to_string();
             (labels(&[("__name__", "m"), ("host", &host), ("id", &id)]), BASE_MS, 0)
         };
         rig.write(&ids.map(sample).collect::<Vec<_>>());
@@ -115,7 +116,8 @@ mod tests {
     fn only_the_values_that_a_search_would_test_slowly_are_copied() {
         let mut rig = TestHead::new();
         write(&mut rig, 0..2_000);
-        let (state, tenant) = (rig.head.read(), TenantId::anonymous());
+        let state = rig.head.read();
+        let tenant = TenantId::anonymous();
         let host = || Matcher::equal("host", "7");
         for (matchers, expected, why) in [
             (vec![regex("id", ".{0,200}7")], Some(2_000), "a large automaton"),
@@ -132,7 +134,8 @@ mod tests {
 
     #[test]
     fn values_that_appear_after_the_test_are_found_too() {
-        let (mut rig, tenant) = (TestHead::new(), TenantId::anonymous());
+        let mut rig = TestHead::new();
+        let tenant = TenantId::anonymous();
         write(&mut rig, 0..100);
         let matchers = [regex("id", ".{0,200}7")];
         let wanted = prematch(&rig.head, &tenant, &matchers, TimeRange::ALL);

@@ -62,9 +62,11 @@ impl ListRegex {
 
     /// Whether it matches the whole `value`.
     pub(super) fn is_match(&self, value: &str) -> bool {
-        let (nfa, bytes) = (&self.remainder, value.as_bytes());
+        let nfa = &self.remainder;
+        let bytes = value.as_bytes();
         let mut visited_at = vec![usize::MAX; nfa.states().len()];
-        let (mut current, mut following) = (vec![nfa.start_anchored()], Vec::new());
+        let mut current = vec![nfa.start_anchored()];
+        let mut following = Vec::new();
         // The positions at which names end, each with the state that continues there.
         let mut after_names = BTreeSet::new();
         let mut at = 0;

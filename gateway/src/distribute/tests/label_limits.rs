@@ -54,7 +54,8 @@ async fn wide_series_are_charged_one_by_one() {
         largest = largest.max(bytes);
         Ok(())
     };
-    let (tenant, mut source) = (TenantId::anonymous(), DecoderV1::new(&body, REQUEST));
+    let tenant = TenantId::anonymous();
+    let mut source = DecoderV1::new(&body, REQUEST);
     let written = bench.distributor.write(&tenant, &mut source, &mut bench.buffers, &mut reserve);
     assert_eq!(written.await.unwrap(), whole(20, 0, 0));
     assert!((100 * KIB..200 * KIB).contains(&largest), "{largest}");

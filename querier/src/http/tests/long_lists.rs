@@ -10,7 +10,8 @@ fn matcher() -> String {
 
 #[tokio::test]
 async fn every_parameter_with_a_selector_takes_a_long_list() {
-    let (fixture, time) = (Fixture::usual(2), (T0 + 60).to_string());
+    let fixture = Fixture::usual(2);
+    let time = (T0 + 60).to_string();
     let selector = format!("up{{{}}}", matcher());
     let four_times = [&*selector; 4].map(|it| format!("count({it})")).join(" + ");
     for (path, parameters, expected) in [

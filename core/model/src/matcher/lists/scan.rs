@@ -48,7 +48,8 @@ pub(super) fn extract(text: &str) -> (String, Vec<Trie>) {
         cuts.extend(list.names[1..].iter().map(|name| (name.start - 1..name.end, None)));
     }
     cuts.sort_unstable_by_key(|(cut, _)| cut.start);
-    let (mut remainder, mut copied) = (String::new(), 0);
+    let mut remainder = String::new();
+    let mut copied = 0;
     for (cut, marker) in cuts {
         remainder.push_str(&text[copied..cut.start]);
         remainder.extend(marker.map(|marker| format!(r"(?-u:\x{marker:X})")));
@@ -64,7 +65,9 @@ pub(super) fn extract(text: &str) -> (String, Vec<Trie>) {
 /// `None` if the expression is invalid.
 fn find_lists(text: &str) -> Option<Vec<List>> {
     let mut group = Group::new(Flags { ignores_case: false, dot_is_any: true }, 0);
-    let (mut outer, mut lists, mut class_depth) = (Vec::new(), Vec::new(), 0_usize);
+    let mut outer = Vec::new();
+    let mut lists = Vec::new();
+    let mut class_depth = 0_usize;
     let mut bytes = text.bytes().enumerate();
     while let Some((at, byte)) = bytes.next() {
         match byte {

@@ -53,7 +53,8 @@ impl Trie {
         if text.len() < self.shortest {
             return;
         }
-        let (mut next, mut dots) = (Some((0, 0)), Vec::new());
+        let mut next = Some((0, 0));
+        let mut dots = Vec::new();
         while let Some((index, length)) = next.take().or_else(|| dots.pop()) {
             if self.nodes[index].ends_name {
                 found(length);
@@ -74,7 +75,8 @@ impl Trie {
 }
 
 fn read_name(name: &str, ignores_case: bool) -> Vec<Option<char>> {
-    let (mut characters, mut read) = (name.chars(), Vec::with_capacity(name.len()));
+    let mut characters = name.chars();
+    let mut read = Vec::with_capacity(name.len());
     while let Some(character) = characters.next() {
         let literal = match character {
             '.' => None,
