@@ -101,8 +101,8 @@ mod tests {
 
     fn write(rig: &mut TestHead, ids: std::ops::Range<u32>) {
         let sample = |id: u32| {
-            let id = id.to_string();
             let host = (id % 100).to_string();
+            let id = id.to_string();
             (labels(&[("__name__", "m"), ("host", &host), ("id", &id)]), BASE_MS, 0)
         };
         rig.write(&ids.map(sample).collect::<Vec<_>>());

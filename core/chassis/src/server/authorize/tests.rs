@@ -225,3 +225,14 @@ fn the_audit_log_says_who_did_what_from_where_and_how_it_went() {
     *odd.status_mut() = StatusCode::GONE;
     assert_eq!(record(&request, Some(odd)).result, "410");
 }
+
+#[test]
+fn queued_queries_leave_room_for_the_bodies_of_alerts() {
+    let origins = ".*".parse().unwrap();
+    let reach = Reach { prefix: String::new(), origins, has_admin_api: false };
+    let routes = ServedRoutes::new(RouteTable::default(), &reach);
+    let take = |right| routes.body_permits(Requirement::Right(right)).try_acquire().ok();
+    let queries: Vec<_> = std::iter::from_fn(|| take(Right::Read)).collect();
+    assert_eq!(queries.len(), LARGE_REQUESTS_MAX);
+    assert!(take(Right::Rules).is_some());
+}

@@ -73,9 +73,8 @@ fn find_lists(text: &str) -> Option<Vec<List>> {
         match byte {
             b'\\' => {
                 // Letters are classes and assertions, since translating has resolved the other escapes.
-                if bytes.next()?.1.is_ascii_alphabetic() {
-                    group.name_start = None;
-                }
+                let (_, escaped) = bytes.next()?;
+                group.name_start = group.name_start.filter(|_| !escaped.is_ascii_alphabetic());
             }
             b'[' => (class_depth, group.name_start) = (class_depth + 1, None),
             b']' if class_depth > 0 => class_depth -= 1,
