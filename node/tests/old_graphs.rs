@@ -1,5 +1,8 @@
 //! Graphs of days whose raw samples have expired have all their points, at the right level, and say that they are approximate.
 
+#[path = "old_graphs/long_ranges.rs"]
+mod long_ranges;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,12 +22,11 @@ const POINTS: i64 = 1_441;
 const STEP_S: i64 = 30;
 
 /// Removes all days up to `last` from a tier, as its retention does.
-async fn expire(folder: &Path, tier: Tier, last: &str) -> anyhow::Result<()> {
+async fn expire(folder: &Path, tenant: &TenantId, tier: Tier, last: &str) -> anyhow::Result<()> {
     let store = ArchiveStore::open(&folder.display().to_string(), &Config::default(), |_| None)?;
-    let (tables, tenant) =
-        (SampleTables::new(store, Arc::new(SystemClock)), TenantId::new(TENANT)?);
-    for table in [tables.tier(&tenant, tier), tables.histogram_tier(&tenant, tier)] {
-        let snapshot = table.snapshot().await?.expect("the release has written every tier");
+    let tables = SampleTables::new(store, Arc::new(SystemClock));
+    for table in [tables.tier(tenant, tier), tables.histogram_tier(tenant, tier)] {
+        let Some(snapshot) = table.snapshot().await? else { continue };
         let expired = snapshot.files().filter(|file| day_of(file) <= Day::parse(last));
         let expired: Vec<_> = expired.cloned().collect();
         table.commit(&delete_files(&snapshot, &expired)).await?;
@@ -60,8 +62,9 @@ fn zoomed_graphs_of_downsampled_days_have_every_point() {
     let mut node = Varve::new(folder.path()).with_variable("VARVE_TENANCY_ENABLED", "true");
     node.data = earlier::unpack(earlier::V0_2_0, "archive.tar.zst", folder.path());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let tenant = TenantId::new(TENANT).unwrap();
     for (tier, last) in [(Tier::Raw, "2026-12-06"), (Tier::FiveMinutes, "2026-12-04")] {
-        runtime.block_on(expire(&node.data.join("archive"), tier, last)).unwrap();
+        runtime.block_on(expire(&node.data.join("archive"), &tenant, tier, last)).unwrap();
     }
     node.start();
 

@@ -9,9 +9,12 @@ use anyhow::{Context, Result, ensure};
 use crate::build::Cargo;
 use crate::test_program;
 
-/// The querier's test that compares tiers with samples.
-const TEST: &str = "storage::archive::tests::tiers::tiers_give_the_results_of_samples";
-/// The test prints this after each batch of queries, followed by their number.
+/// The querier's tests that compare tiers with samples: while all tiers exist, and after the finer ones have expired.
+const TESTS: [&str; 2] = [
+    "storage::archive::tests::tiers::tiers_give_the_results_of_samples",
+    "storage::archive::tests::tiers::expired::expired_tiers_keep_the_promises_of_each_function",
+];
+/// The tests print this after each batch of queries, followed by their number.
 const COMPARED: &str = "compared\t";
 /// The number of queries between two lines of progress.
 const PROGRESS_QUERIES: u32 = 6_000;
@@ -19,10 +22,10 @@ const PROGRESS_QUERIES: u32 = 6_000;
 /// Compares tiers with raw samples for at least this many queries.
 ///
 /// # Errors
-/// When the tests do not compile, or a result differs.
+/// When the tests do not compile, or a result is wrong.
 pub(crate) fn fuzz(cargo: &Cargo, queries: u32) -> Result<()> {
     let mut tests = Command::new(cargo.shipped()?.unit_tests("querier")?);
-    tests.args([TEST, "--exact"]).env("VARVE_TIERS_QUERIES", queries.to_string());
+    tests.args(TESTS).arg("--exact").env("VARVE_TIERS_QUERIES", queries.div_ceil(2).to_string());
     // Otherwise proptest records a failure in the source tree. It still prints the input.
     tests.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
     let mut compared = 0;
@@ -35,13 +38,13 @@ pub(crate) fn fuzz(cargo: &Cargo, queries: u32) -> Result<()> {
         let before = compared / PROGRESS_QUERIES;
         compared += more.parse::<u32>()?;
         if compared / PROGRESS_QUERIES > before {
-            println!("{compared} queries have equal results");
+            println!("{compared} queries compared");
         }
         Ok(())
     });
     outcome.with_context(|| format!("after {compared} queries"))?;
     ensure!(compared >= queries, "only {compared} queries were compared");
-    println!("{compared} queries of tiers and of samples have equal results, within 1e-9");
+    println!("{compared} queries of tiers have the results of samples, or are within their bounds");
     Ok(())
 }
 

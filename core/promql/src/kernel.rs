@@ -10,6 +10,7 @@ pub mod aggregate;
 pub(crate) mod annotation;
 pub mod bucket;
 pub(crate) mod count;
+mod cut;
 pub mod date;
 mod distribution;
 pub(crate) mod edge_values;
@@ -24,6 +25,7 @@ mod mixed;
 #[cfg(test)]
 mod oracle;
 pub mod over_time;
+mod population;
 pub mod pow;
 pub mod rank;
 pub mod rate;

@@ -277,7 +277,9 @@ impl<'a> FragmentRows<'a> {
         let rollups = samples.rollups.rollups.len() + samples.histogram_rollups.rollups.len();
         let numbers = samples.values.len() + rollups;
         self.meter.values(numbers + row.cells.len())?;
-        if self.fragment.selector.reading == HistogramReading::Stats {
+        // Histograms without buckets could not be joined with those of rollups.
+        let has_rollups = !samples.histogram_rollups.rollups.is_empty();
+        if self.fragment.selector.reading == HistogramReading::Stats && !has_rollups {
             samples = self.stats.of(samples);
         }
         let has_value = if blocks.is_downsampled {

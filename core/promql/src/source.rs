@@ -135,6 +135,9 @@ pub struct DownsampledRange {
     pub range: TimeRange,
     /// The length of each rollup, which ends at a multiple of it; positive.
     pub resolution_ms: i64,
+    /// Whether windows are widened to these rollups. If not, the fragment needs samples, and uses the rollups only to weigh
+    /// and count them.
+    pub widens: bool,
 }
 
 /// What a selector asks for.
@@ -187,7 +190,7 @@ pub trait SampleScan {
         GroupMap::bind(&self.roster(), grouping, drops_name, meter)
     }
 
-    /// Where windows are widened to rollups in the last block, in ascending order. If there is any such range, the block has
+    /// Where the last block has only rollups, in ascending order. If there is any such range, the block has
     /// its rollups whole, also beside the samples of a fragment that needs samples.
     fn downsampled(&self) -> &[DownsampledRange] {
         &[]
@@ -202,10 +205,10 @@ pub trait SampleScan {
 }
 
 impl DownsampledRange {
-    /// The resolution of the one among ascending `ranges` that contains `t`.
+    /// The resolution of the one among ascending `ranges` that contains `t`, if windows are widened to it.
     pub(crate) fn resolution_at(ranges: &[Self], t: TimestampMs) -> Option<i64> {
         let found = ranges.get(ranges.partition_point(|it| it.range.end_ms < t));
-        found.filter(|it| it.range.contains(t)).map(|it| it.resolution_ms)
+        found.filter(|it| it.widens && it.range.contains(t)).map(|it| it.resolution_ms)
     }
 }
 

@@ -74,6 +74,7 @@ pub(crate) use scan::BLOCK_SAMPLES_MAX;
 pub(crate) use series_union::SeriesUnion;
 pub(crate) use tiers::Thinned;
 pub(crate) use tiers::shards::{Sharding, serve_shard};
+pub(crate) use widening::is_function_of_samples;
 
 /// How long a query waits for this process to open the archive: after a start, and when the archive has moved. Both take a
 /// second or two.

@@ -71,6 +71,20 @@ impl RangeFunction {
         }
     }
 
+    /// Whether the function is estimated from the counts, averages and extremes of rollups whose samples have expired.
+    #[must_use]
+    pub const fn weighs_rollups(self) -> bool {
+        self.needs_distributions()
+            || matches!(
+                self,
+                Self::MadOverTime
+                    | Self::Deriv
+                    | Self::PredictLinear
+                    | Self::TsOfMinOverTime
+                    | Self::TsOfMaxOverTime
+            )
+    }
+
     /// Whether the function of a window follows from how its values are spread.
     const fn needs_distributions(self) -> bool {
         matches!(self, Self::StddevOverTime | Self::StdvarOverTime | Self::QuantileOverTime)

@@ -1,31 +1,39 @@
-//! Functions of how values are spread, where samples are gone and distributions stand for them ([`model::rollup`]).
+//! Functions that treat samples as a population, over raw samples and rollups that stand for expired ones ([`model::rollup`]).
 //!
-//! Variances follow from them but for the order of addition. Quantiles come from sketches, and are within 1 %. A window that
-//! looks at samples alone has the value that it always had, to the bit. One that begins or ends inside of a rollup takes all of
-//! it: a part would be spread alike, as far as anybody knows.
+//! A rollup weighs as much as its samples. If it has a distribution, variances are exact apart from the order of addition, and
+//! quantiles are within 1 %; a window that cuts such a rollup takes all of it. Otherwise its samples are estimated
+//! ([`super::population`]). A window with only raw samples has the same bits as without rollups.
 //!
-//! Counts can be subtracted without a loss. So a window that moves on adds and subtracts each rollup and sample once.
+//! The counts of sketches can be subtracted without a loss, so a moving window adds and subtracts each of them once.
+
+mod parts;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use model::rollup::{DetailedRollup, SketchBucket};
 
+use self::parts::WindowParts;
 use super::annotation::WindowAnnotations;
+use super::mixed::MixedWindows;
 use super::over_time;
+use super::regression::Line;
 use super::select::Scratch;
-use super::window::Windows;
-use crate::fragment::{RangeFunction, ScalarOperand};
+use super::widened::Period;
+use crate::fragment::RangeFunction;
+use crate::op::OpError;
 use crate::source::NumberSamples;
-use crate::tile::{ABSENT, is_absent};
+use crate::tile::ABSENT;
 
-/// `stddev_over_time`, `stdvar_over_time` or `quantile_over_time` over the windows of a grid.
+/// A function for which [`RangeFunction::weighs_rollups`] holds, over the windows of one series.
 #[derive(Debug)]
 pub(super) struct DistributionWindows<'a> {
-    pub(super) function: RangeFunction,
-    /// The function's scalar arguments.
-    pub(super) args: &'a [ScalarOperand],
-    pub(super) windows: &'a Windows,
+    pub(super) kernel: MixedWindows<'a>,
+    /// Without stale markers.
+    pub(super) samples: NumberSamples<'a>,
+    pub(super) rollups: &'a [DetailedRollup],
+    /// Whether a window gets an estimated part of a rollup that it cuts.
+    pub(super) widens: bool,
 }
 
 /// How many values of a window are in each bucket. Recycled from series to series.
@@ -38,108 +46,70 @@ pub(super) struct SlidingSketch {
     samples: Range<usize>,
 }
 
-/// What a window looks at.
-#[derive(Debug, Clone, Copy)]
-struct Parts<'a> {
-    rollups: &'a [DetailedRollup],
-    /// Of samples at other times.
-    values: &'a [f64],
-}
-
 impl DistributionWindows<'_> {
-    /// Fills the row of one series, whose stale markers have been left out; returns how many steps have a value.
+    /// Fills the row of the series.
     pub(super) fn run(
         &self,
-        NumberSamples { timestamps_ms, values }: NumberSamples<'_>,
-        rollups: &[DetailedRollup],
         row: &mut [f64],
         scratch: &mut Scratch,
         annotations: &mut WindowAnnotations,
-    ) -> usize {
-        let all = Parts { rollups, values };
+    ) -> Result<(), OpError> {
+        let NumberSamples { timestamps_ms, values } = self.samples;
+        let windows = self.kernel.windows;
         scratch.sketch.start();
-        let (mut steps, mut present) = (0.., 0);
-        self.windows.visit(timestamps_ms, row.len(), |span| {
-            let step = steps.next().unwrap_or_default();
-            let start_ms = self.windows.start_ms(span.end_ms);
-            let first = rollups.partition_point(|of| of.rollup.last_ms <= start_ms);
-            let past = rollups.partition_point(|of| of.rollup.first_ms <= span.end_ms);
-            let (rolled, sampled) = (first..past.max(first), span.first..span.past);
-            row[step] = if rolled.is_empty() && sampled.is_empty() {
-                ABSENT
-            } else if self.function == RangeFunction::QuantileOverTime {
-                let phi = self.args.first().map_or(f64::NAN, |arg| arg.at(step));
-                if over_time::is_odd_quantile(phi) {
-                    annotations.add_bad_quantile(phi);
-                }
-                quantile(phi, all, rolled, sampled, scratch)
+        for ((step, cell), span) in row.iter_mut().enumerate().zip(windows.spans(timestamps_ms)) {
+            let window = Period { after_ms: windows.start_ms(span.end_ms), until_ms: span.end_ms };
+            let first = self.rollups.partition_point(|it| it.rollup.last_ms <= window.after_ms);
+            let past = self.rollups.partition_point(|it| it.rollup.first_ms <= window.until_ms);
+            let rolled = first..past.max(first);
+            let rollups = &self.rollups[rolled.clone()];
+            let samples =
+                NumberSamples { timestamps_ms: span.of(timestamps_ms), values: span.of(values) };
+            let parts = WindowParts::new(window, rollups, samples, self.widens);
+            let is_quantile = self.kernel.function == RangeFunction::QuantileOverTime;
+            let value = if !parts.has_rollups() {
+                self.kernel.of_numbers(step, samples, annotations, scratch)?
+            } else if is_quantile && over_time::is_odd_quantile(self.argument(step)) {
+                // The result depends only on φ.
+                let any = NumberSamples { timestamps_ms: &[0], values: &[0.0] };
+                self.kernel.of_numbers(step, any, annotations, scratch)?
+            } else if is_quantile && rollups.iter().all(|it| it.distribution.is_some()) {
+                scratch.sketch.move_to(self, rolled, span.first..span.past);
+                Some(scratch.sketch.quantile(self.argument(step), parts.extremes()))
             } else {
-                let variance = all.slice(&rolled, &sampled).variance();
-                if self.function == RangeFunction::StddevOverTime {
-                    variance.sqrt()
-                } else {
-                    variance
-                }
+                self.evaluate(step, &parts, scratch)
             };
-            present += usize::from(!is_absent(row[step]));
-        });
-        present
-    }
-}
-
-/// `quantile_over_time` of some rollups and samples of a series. Both only move on.
-fn quantile(
-    phi: f64,
-    all: Parts<'_>,
-    rolled: Range<usize>,
-    sampled: Range<usize>,
-    scratch: &mut Scratch,
-) -> f64 {
-    let window = all.slice(&rolled, &sampled);
-    if rolled.is_empty() || !(0.0..=1.0).contains(&phi) {
-        // Of a quantile that is none, only φ matters.
-        let values = if window.values.is_empty() { &[0.0][..] } else { window.values };
-        return over_time::quantile(phi, values, &mut scratch.sorted);
-    }
-    scratch.sketch.move_to(all, rolled, sampled);
-    scratch.sketch.quantile(phi, window.extremes())
-}
-
-impl<'a> Parts<'a> {
-    fn slice(&self, rolled: &Range<usize>, sampled: &Range<usize>) -> Self {
-        Self { rollups: &self.rollups[rolled.clone()], values: &self.values[sampled.clone()] }
-    }
-
-    /// The variance of all values, of which there are some.
-    fn variance(&self) -> f64 {
-        let sampled = over_time::variance(self.values);
-        if self.rollups.is_empty() {
-            return sampled;
+            *cell = value.unwrap_or(ABSENT);
         }
-        let sampled = (self.values.len() as f64, over_time::avg(self.values), sampled);
-        let sampled = Some(sampled).filter(|_| !self.values.is_empty());
-        let rolled = self.rollups.iter().filter_map(|DetailedRollup { rollup, distribution }| {
-            Some((rollup.count as f64, rollup.mean(), distribution.as_ref()?.variance))
-        });
-        let parts = rolled.chain(sampled);
-        let count: f64 = parts.clone().map(|(count, ..)| count).sum();
-        // Distances are less than what they are between, and so are their errors.
-        let origin = self.rollups[0].rollup.mean();
-        let offsets = parts.clone().map(|(count, mean, _)| count * (mean - origin));
-        let center = offsets.sum::<f64>() / count;
-        let squares = parts.map(|(count, mean, variance)| {
-            let apart = mean - origin - center;
-            count * (variance + apart * apart)
-        });
-        squares.sum::<f64>() / count
+        Ok(())
     }
 
-    /// The least value and the greatest one; NaN only if there is nothing else.
-    fn extremes(&self) -> (f64, f64) {
-        let sampled = (over_time::min(self.values), over_time::max(self.values));
-        self.rollups.iter().fold(sampled, |(least, greatest), of| {
-            (least.min(of.rollup.min), greatest.max(of.rollup.max))
-        })
+    fn argument(&self, step: usize) -> f64 {
+        self.kernel.args.first().map_or(f64::NAN, |argument| argument.at(step))
+    }
+
+    fn evaluate(&self, step: usize, parts: &WindowParts<'_>, scratch: &mut Scratch) -> Option<f64> {
+        let population = &mut scratch.population;
+        let line = || parts.line(self.kernel.evaluated.at(step));
+        match self.kernel.function {
+            RangeFunction::QuantileOverTime => {
+                parts.fill(population);
+                Some(population.take_quantile(self.argument(step)))
+            }
+            RangeFunction::MadOverTime => {
+                parts.fill(population);
+                Some(population.take_mad())
+            }
+            RangeFunction::StdvarOverTime => Some(parts.variance()),
+            RangeFunction::StddevOverTime => Some(parts.variance().sqrt()),
+            RangeFunction::Deriv => line().map(|line| line.slope),
+            RangeFunction::PredictLinear => {
+                line().map(|Line { slope, intercept }| slope * self.argument(step) + intercept)
+            }
+            RangeFunction::TsOfMinOverTime => parts.time_of_extreme(false),
+            RangeFunction::TsOfMaxOverTime => parts.time_of_extreme(true),
+            _ => None,
+        }
     }
 }
 
@@ -150,14 +120,19 @@ impl SlidingSketch {
     }
 
     /// Has what a window looks at that does not begin or end before the last one.
-    fn move_to(&mut self, all: Parts<'_>, rolled: Range<usize>, sampled: Range<usize>) {
+    fn move_to(
+        &mut self,
+        all: &DistributionWindows<'_>,
+        rolled: Range<usize>,
+        sampled: Range<usize>,
+    ) {
         let buckets = |places: Range<usize>| {
             let distributions =
                 all.rollups[places].iter().filter_map(|of| of.distribution.as_ref());
             distributions.flat_map(|distribution| &distribution.buckets)
         };
         let numbers = |places: Range<usize>| {
-            all.values[places].iter().map(|value| SketchBucket::number_of(*value))
+            all.samples.values[places].iter().map(|value| SketchBucket::number_of(*value))
         };
         // What lies between two windows is in neither.
         let added = self.rollups.end.max(rolled.start)..rolled.end;

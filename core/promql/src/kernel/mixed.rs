@@ -29,6 +29,7 @@ use crate::source::{HistogramSamples, NumberSamples, SeriesSamples};
 
 pub(super) use edges::{samples_with_edges, smoothed_instant};
 pub(super) use rolled::{RolledWindows, select_newest_rolled};
+pub(super) use start::AllTimes;
 
 /// One window of one series; there is at least one sample in it or beside it.
 #[derive(Debug, Clone, Copy)]

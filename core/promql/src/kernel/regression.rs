@@ -13,6 +13,16 @@ pub struct Line {
     pub intercept: f64,
 }
 
+/// Samples that count as if they had the same time and value.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct WeightedPoint {
+    /// The time since the origin.
+    pub(super) seconds: f64,
+    pub(super) value: f64,
+    /// The number of samples.
+    pub(super) weight: f64,
+}
+
 /// The slope per second; absent with fewer than two samples.
 #[must_use]
 pub fn slope(t: &[TimestampMs], v: &[f64]) -> f64 {
@@ -44,6 +54,31 @@ pub fn line(t: &[TimestampMs], v: &[f64], origin_ms: TimestampMs) -> Option<Line
     let (covariance, variance) = (xy - x * y / n, x2 - x * x / n);
     let slope = covariance / variance;
     Some(Line { slope, intercept: y / n - slope * x / n })
+}
+
+/// As [`line()`], for points with weights.
+pub(super) fn weighted_line(points: impl Iterator<Item = WeightedPoint> + Clone) -> Option<Line> {
+    // Distances from one of the points are exactly 0 for a constant, and keep the sums small.
+    let base = points.clone().nth(1)?;
+    let mut weight = 0.0;
+    let mut seconds = 0.0;
+    let mut value = 0.0;
+    for point in points.clone() {
+        weight += point.weight;
+        seconds += point.weight * (point.seconds - base.seconds);
+        value += point.weight * (point.value - base.value);
+    }
+    let center_s = base.seconds + seconds / weight;
+    let mean = base.value + value / weight;
+    let mut covariance = 0.0;
+    let mut variance = 0.0;
+    for point in points {
+        let apart_s = point.seconds - center_s;
+        covariance += point.weight * apart_s * (point.value - mean);
+        variance += point.weight * apart_s * apart_s;
+    }
+    let slope = covariance / variance;
+    Some(Line { slope, intercept: mean - slope * center_s })
 }
 
 #[cfg(test)]

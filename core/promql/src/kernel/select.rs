@@ -5,9 +5,10 @@ use std::sync::Arc;
 use model::TimestampMs;
 
 use super::annotation::{WindowAnnotation, WindowAnnotations};
-use super::distribution::{DistributionWindows, SlidingSketch};
+use super::distribution::SlidingSketch;
 use super::mixed::{self, MixedWindows, RolledWindows};
 use super::over_time;
+use super::population::Population;
 use super::rate::{ExtrapolatedWindows, RateFunction, instant_values};
 use super::regression;
 use super::rollup::{self, SlidingRollup};
@@ -25,6 +26,7 @@ use crate::tile::{ABSENT, has_absent, is_absent};
 
 mod constant;
 mod downsampled;
+mod expired;
 mod instant;
 mod pieces;
 
@@ -42,6 +44,8 @@ pub struct WindowKernel {
     evaluated: Grid,
     edges: Edges,
     uses_starts: bool,
+    /// Whether windows are widened to the rollups of the current series.
+    widens: bool,
     live: LiveSamples,
     scratch: Scratch,
     annotations: WindowAnnotations,
@@ -69,6 +73,7 @@ pub(super) struct Scratch {
     pub(super) rollup: SlidingRollup,
     /// How the values in a window are spread.
     pub(super) sketch: SlidingSketch,
+    pub(super) population: Population,
 }
 
 impl WindowKernel {
@@ -96,6 +101,7 @@ impl WindowKernel {
             evaluated: *grid,
             edges: Edges::Extrapolated,
             uses_starts: false,
+            widens: false,
             live: LiveSamples::default(),
             scratch: Scratch::default(),
             annotations: WindowAnnotations::default(),
@@ -128,7 +134,8 @@ impl WindowKernel {
     ) -> Result<bool, OpError> {
         self.annotations.clear();
         if !samples.detailed_rollups.rollups.is_empty() {
-            return Ok(self.run_distributions(samples, row.cells) > 0);
+            self.run_distributions(samples, row.cells)?;
+            return Ok(row.has_value());
         }
         if !samples.histogram_rollups.rollups.is_empty() {
             self.run_rolled_histograms(samples, &mut row);
@@ -259,18 +266,6 @@ impl WindowKernel {
             }
             None => mixed::select_newest_rolled(windows, samples, self.time.is_some(), row),
         }
-    }
-
-    /// As [`WindowKernel::run`], for a series that has distributions in the place of some samples.
-    fn run_distributions(&mut self, samples: SeriesSamples<'_>, row: &mut [f64]) -> usize {
-        let Some(function) = self.function else { return 0 };
-        if !samples.histograms.values.is_empty() {
-            self.annotations.add(WindowAnnotation::IgnoredHistograms);
-        }
-        let windows = DistributionWindows { function, args: &self.args, windows: &self.windows };
-        let live = self.live.of(samples, false);
-        let (scratch, annotations) = (&mut self.scratch, &mut self.annotations);
-        windows.run(live.numbers(), live.detailed_rollups.rollups, row, scratch, annotations)
     }
 
     fn expect_counter(&mut self, function: RangeFunction, present: usize) {

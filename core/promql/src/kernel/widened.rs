@@ -15,6 +15,7 @@
 //! Invariant: a window without a real sample has a value only between two samples of the same or of adjacent rollups. So
 //! widening adds nothing before a series' first sample, after its last one, or in an empty rollup.
 
+mod counters;
 mod functions;
 mod values;
 
@@ -137,8 +138,12 @@ fn mark_stale(extents: &mut [Extent], end_ms: TimestampMs) {
 }
 
 impl Period {
-    const fn length_ms(self) -> i64 {
+    pub(super) const fn length_ms(self) -> i64 {
         self.until_ms.saturating_sub(self.after_ms)
+    }
+
+    pub(super) const fn contains(self, t: TimestampMs) -> bool {
+        self.after_ms < t && t <= self.until_ms
     }
 
     fn overlap_ms(self, other: Self) -> i64 {

@@ -25,13 +25,15 @@ use promql::source::{DownsampledRange, SampleBlock, SeriesSamples};
 use sources::{DownsampledSeries, FetchedSeries, SourceError};
 
 use self::choice::{TIERS, Windows};
-use crate::storage::archive::{Thinned, merge};
+use crate::storage::archive::{Thinned, is_function_of_samples, merge};
 
 /// Merges the windows of one fragment's series. Its buffers are reused.
 pub(super) struct WindowMerge<'a> {
     fragment: &'a Fragment,
     /// Whether the kernels widen their ranges to windows.
     widens: bool,
+    /// Whether the kernels get whole windows: to widen their ranges, or to weigh and count samples.
+    passes_windows: bool,
     decoded: DownsampledSeries,
     floats: Windows<Rollup>,
     histograms: Windows<HistogramRollup>,
@@ -96,6 +98,7 @@ impl<'a> WindowMerge<'a> {
         Self {
             fragment,
             widens: !is_exempt,
+            passes_windows: !is_exempt || is_function_of_samples(fragment),
             decoded: DownsampledSeries::default(),
             floats: Windows::default(),
             histograms: Windows::default(),
@@ -149,9 +152,9 @@ impl<'a> WindowMerge<'a> {
         true
     }
 
-    /// Where the kernels widen ranges for the series that was appended last.
+    /// Where the kernels get whole windows of the series that was appended last.
     pub(super) fn downsampled(&self) -> &[DownsampledRange] {
-        if self.widens { &self.ranges } else { &[] }
+        if self.passes_windows { &self.ranges } else { &[] }
     }
 
     /// One info for each tier that was used since the last call.
@@ -191,8 +194,9 @@ impl<'a> WindowMerge<'a> {
                     continue;
                 }
             }
-            self.ranges
-                .extend((!range.is_empty()).then_some(DownsampledRange { range, resolution_ms }));
+            if !range.is_empty() {
+                self.ranges.push(DownsampledRange { range, resolution_ms, widens: self.widens });
+            }
         }
     }
 
@@ -205,7 +209,7 @@ impl<'a> WindowMerge<'a> {
         block.histogram_rollups.extend(&histograms);
     }
 
-    /// For a function that needs samples, each window gives its first and its last one.
+    /// For a function that needs samples, each window also gives its first and its last one.
     fn append_samples(
         &mut self,
         samples: SeriesSamples<'_>,
@@ -215,13 +219,13 @@ impl<'a> WindowMerge<'a> {
         self.thinned.clear();
         for (end_ms, rollup) in self.floats.chosen() {
             self.thinned.push(end_ms, rollup, vec![], needs);
-            if self.widens {
+            if self.passes_windows {
                 block.rollups.push(end_ms, *rollup);
             }
         }
         for (end_ms, rollup) in self.histograms.chosen() {
             self.thinned.push_histograms(end_ms, rollup, vec![], needs);
-            if self.widens {
+            if self.passes_windows {
                 block.histogram_rollups.push(end_ms, rollup.clone());
             }
         }

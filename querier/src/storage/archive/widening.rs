@@ -1,7 +1,8 @@
 //! Old graphs have lines: on days whose rollups are cut by windows, the kernels get these rollups whole, and widen the windows
 //! to them. This module tells the kernels which days these are, reads the adjacent rollups, and reports it in the answer.
 //!
-//! With `resolution_mode=strict` nothing is widened, and windows get [`super::shares`] of rollups.
+//! With `resolution_mode=strict` nothing is widened, and windows get [`super::shares`] of rollups. A function that needs
+//! samples still gets the rollups, to weigh and count the samples that have expired.
 //!
 //! A request for samples has no window to widen. It gets [estimated samples](model::Rollup::estimated_samples) instead, unless it
 //! is strict.
@@ -21,11 +22,17 @@ use super::cover::Cover;
 /// Is appended to the info about thinned samples, whose beginning is part of the protocol between nodes.
 const ESTIMATES: &str = "; the samples between them are estimates that keep the minimum, the maximum and a counter's increase";
 
+/// The same for a function that weighs rollups.
+const WEIGHTS: &str =
+    "; the samples between them are estimated from the count, the average and the extremes";
+
 /// The days on which the windows of a fragment are widened.
 #[derive(Debug, Clone)]
 pub(super) struct Widening {
     /// Whole days, ascending, each with the tier that is read.
     days: Vec<Stretch>,
+    /// The days whose rollups a function gets without widening, in the same form.
+    strict_days: Vec<Stretch>,
     mode: ResolutionMode,
     /// Whether samples are estimated between the first and the last one of each rollup.
     pub(super) estimates_samples: bool,
@@ -43,19 +50,23 @@ impl Widening {
                 fragment.window,
                 Window::Samples { .. } | Window::Stored { part: StoredPart::Page(_), .. }
             );
-        Self { days, mode, estimates_samples }
+        let is_strict = mode == ResolutionMode::Strict && is_function_of_samples(fragment);
+        let strict_days = if is_strict { cover.approximate_days.clone() } else { vec![] };
+        Self { days, strict_days, mode, estimates_samples }
     }
 
-    /// The same days for the kernels, which search them at every step; empty if nothing is widened.
+    /// The days for the kernels, which search them at every step; empty if these get no whole rollups.
     pub(super) fn ranges(&self) -> Vec<DownsampledRange> {
         let continues = |day: &Stretch, next: &Stretch| {
             day.tier == next.tier && day.range.end_ms + 1 == next.range.start_ms
         };
+        let widens = !self.days.is_empty();
         let range = |days: &[Stretch]| {
             let range = TimeRange::new(days[0].range.start_ms, days.last()?.range.end_ms);
-            Some(DownsampledRange { range, resolution_ms: days[0].tier.resolution_ms()? })
+            Some(DownsampledRange { range, resolution_ms: days[0].tier.resolution_ms()?, widens })
         };
-        self.days.chunk_by(continues).filter_map(range).collect()
+        let days = if widens { &self.days } else { &self.strict_days };
+        days.chunk_by(continues).filter_map(range).collect()
     }
 
     /// The rollups next to those of `cover` that are longer than `width_ms`, as far as they end before `until_ms`. They
@@ -99,6 +110,12 @@ impl Widening {
             if let Some(info) = info.as_mut().filter(|_| self.estimates_samples) {
                 info.text.push_str(ESTIMATES);
             }
+            if let Some(info) = info
+                .as_mut()
+                .filter(|_| weighs_rollups(&fragment.window) && !self.strict_days.is_empty())
+            {
+                info.text.push_str(WEIGHTS);
+            }
             return info.into_iter().chain(others).collect();
         }
         let newest: BTreeMap<Tier, TimestampMs> =
@@ -124,6 +141,17 @@ impl Widening {
         let kind = if matches!(window, Window::Range { .. }) { "range" } else { "lookback" };
         format!("{text} The {} {kind} was widened to {name}.", format_duration(width_ms))
     }
+}
+
+/// Whether `fragment` is a range function that cannot be computed from rollups alone.
+pub(crate) fn is_function_of_samples(fragment: &Fragment) -> bool {
+    matches!(fragment.window, Window::Range { .. })
+        && fragment.rolls_up().is_none_or(|needs| needs.distributions)
+}
+
+/// Whether `window` is a function that weighs rollups by their counts.
+pub(super) const fn weighs_rollups(window: &Window) -> bool {
+    matches!(window, Window::Range { function, .. } if function.weighs_rollups())
 }
 
 /// The tier of the one among ascending `stretches` that contains `t`.

@@ -11,6 +11,7 @@ use crate::kernel::select::WindowKernel;
 use crate::row::Row;
 use crate::source::{SeriesRollups, SeriesSamples};
 use crate::testing::Ledger;
+use crate::tile::is_absent;
 
 /// The width of rollups. Windows begin and end with them.
 const WIDTH_MS: i64 = 300_000;

@@ -54,7 +54,7 @@ fn rate_of_numbers(
     let mut increase = last - first;
     if function.is_counter {
         for i in 1..v.len() {
-            if v[i] < v[i - 1] || all.at(i).is_restart_after(all.at(i - 1)) {
+            if v[i] < v[i - 1] || all.restarts_at(i) {
                 increase += v[i - 1];
             }
         }
@@ -127,9 +127,8 @@ fn increase(
     annotations: &mut WindowAnnotations,
 ) -> Option<Histogram> {
     let [first, inner @ .., last] = values else { return None };
-    let is_reset = |i: usize, before: &Histogram| {
-        times.at(i).is_restart_after(times.at(i - 1)) || values[i].is_reset_after(before)
-    };
+    let is_reset =
+        |i: usize, before: &Histogram| times.restarts_at(i) || values[i].is_reset_after(before);
     // Of a sample before a reset not even the layout matters.
     let nothing = (function.is_counter && is_reset(1, first)).then(|| Histogram {
         schema: values[1].schema,

@@ -34,15 +34,20 @@ impl Times {
 
 /// The times of the samples of a window; there is one or more.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct AllTimes<'a> {
-    pub(super) timestamps_ms: &'a [TimestampMs],
+pub(in crate::kernel) struct AllTimes<'a> {
+    pub(in crate::kernel) timestamps_ms: &'a [TimestampMs],
     /// As long, or empty.
-    pub(super) starts_ms: &'a [TimestampMs],
+    pub(in crate::kernel) starts_ms: &'a [TimestampMs],
 }
 
 impl AllTimes<'_> {
     pub(super) fn at(&self, i: usize) -> Times {
         Times::of(self.timestamps_ms, self.starts_ms, i)
+    }
+
+    /// Whether the start timestamp of the `i`-th sample shows a restart since the previous one.
+    pub(in crate::kernel) fn restarts_at(&self, i: usize) -> bool {
+        i > 0 && self.at(i).is_restart_after(self.at(i - 1))
     }
 
     pub(super) fn first(&self) -> Times {

@@ -22,6 +22,9 @@ const LOOKS_MAX: usize = 1 << 21;
 /// How many numbers a histogram is worth.
 const HISTOGRAM_LOOKS: usize = 64;
 
+/// The same for a rollup that stands for samples.
+const ROLLUP_LOOKS: usize = 32;
+
 impl WindowKernel {
     /// Computes the row of one series, which has no histograms yet; whether it has a value now.
     ///
@@ -96,6 +99,7 @@ impl WindowKernel {
             evaluated: part(&self.evaluated),
             edges: self.edges,
             uses_starts: self.uses_starts,
+            widens: self.widens,
             live: super::LiveSamples::default(),
             scratch: super::Scratch::default(),
             annotations: WindowAnnotations::default(),
@@ -136,13 +140,16 @@ impl WindowKernel {
             _ => 0,
         };
         let histograms_ms = length_ms(samples.histograms.timestamps_ms);
-        let length_ms = length_ms(samples.timestamps_ms).max(histograms_ms).max(1);
+        let rollups_ms = length_ms(samples.detailed_rollups.ends_ms);
+        let length_ms = length_ms(samples.timestamps_ms).max(histograms_ms).max(rollups_ms).max(1);
         (self.windows.width_ms as f64 / length_ms as f64).min(1.0)
     }
 }
 
 fn looks_at_all(samples: &SeriesSamples<'_>) -> usize {
-    samples.values.len() + HISTOGRAM_LOOKS * samples.histograms.values.len()
+    samples.values.len()
+        + HISTOGRAM_LOOKS * samples.histograms.values.len()
+        + ROLLUP_LOOKS * samples.detailed_rollups.rollups.len()
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use super::values::weighted_sum;
 use super::{Period, RollupValues, TouchedRollups, WidenedSeries};
 use crate::fragment::RangeFunction;
 use crate::kernel::annotation::{WindowAnnotation, WindowAnnotations};
+use crate::kernel::cut::steady_part;
 use crate::kernel::extrapolation::{Extrapolation, SamplePositions};
 use crate::kernel::window::WindowSamples;
 use crate::row::Value;
@@ -151,7 +152,7 @@ impl<R: RollupValues> WidenedSeries<'_, R> {
     }
 
     /// The rollups inside the window, joined.
-    fn inner(&mut self, touched: &TouchedRollups) -> Option<R> {
+    pub(super) fn inner(&mut self, touched: &TouchedRollups) -> Option<R> {
         let (first, past) = (touched.inner.start, touched.inner.end);
         let window = WindowSamples { first, past, end_ms: touched.window.until_ms };
         (first < past).then(|| self.sliding.advance(&self.rollups, window))
@@ -180,22 +181,26 @@ impl<R: RollupValues> WidenedSeries<'_, R> {
     }
 
     /// The first sample of a rollup, as a rollup.
-    fn first_of(&self, at: usize) -> R {
+    pub(super) fn first_of(&self, at: usize) -> R {
         R::of_samples(&[self.extents[at].first_ms], &self.rollups[at].samples()[..1])
     }
 
     /// The last sample of a rollup, as a rollup.
-    fn last_of(&self, at: usize) -> R {
+    pub(super) fn last_of(&self, at: usize) -> R {
         R::of_samples(&[self.extents[at].last_ms], &self.rollups[at].samples()[1..])
     }
 }
 
 impl WidenedSeries<'_, Rollup> {
-    /// All touched rollups, joined.
+    /// All touched rollups, joined. Of a steady one that is no longer than the window, only the part inside counts.
     pub(in crate::kernel) fn joined(&mut self, touched: &TouchedRollups) -> Rollup {
         let inner = self.inner(touched);
-        let edge = |at: Option<usize>| at.map(|at| self.rollups[at]);
-        let parts = [edge(touched.head()), inner, edge(touched.tail())];
+        let part = |at: usize| {
+            let window = touched.window;
+            let is_long = self.extents[at].resolution_ms.is_some_and(|ms| ms <= window.length_ms());
+            steady_part(&self.rollups[at], window).filter(|_| is_long).unwrap_or(self.rollups[at])
+        };
+        let parts = [touched.head().map(part), inner, touched.tail().map(part)];
         parts.iter().flatten().fold(Rollup::EMPTY, |earlier, it| earlier.then(it))
     }
 

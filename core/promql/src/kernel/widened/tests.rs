@@ -81,7 +81,7 @@ fn of_hours(samples: &Samples, window: Window, grid: Grid) -> Vec<Option<f64>> {
     let (t, v): (Vec<i64>, Vec<f64>) = samples.iter().filter(is_kept).copied().unzip();
     let rollups = SeriesRollups { ends_ms: &hours.ends_ms, rollups: &hours.rollups };
     let all = SeriesSamples { timestamps_ms: &t, values: &v, rollups, ..SeriesSamples::default() };
-    let ranges = [DownsampledRange { range: TimeRange::ALL, resolution_ms: HOUR_MS }];
+    let ranges = [DownsampledRange { range: TimeRange::ALL, resolution_ms: HOUR_MS, widens: true }];
     let mut row = Row::absent(grid.steps);
     let mut kernel = WindowKernel::of_fragment(&fragment);
     kernel.run_downsampled(all, (&ranges, needs), row.as_mut(), &Ledger::default()).unwrap();

@@ -24,6 +24,9 @@ pub(in crate::kernel) trait RollupValues: SampleRollup {
 
     /// The last sample less the first one, plus what resets have taken if it is a counter.
     fn difference(&self, is_counter: bool) -> Option<Value>;
+
+    /// Counts a reset of a counter that was at `lost`.
+    fn add_reset(&mut self, lost: &Self::Sample);
 }
 
 impl RollupValues for Rollup {
@@ -46,6 +49,11 @@ impl RollupValues for Rollup {
     fn difference(&self, is_counter: bool) -> Option<Value> {
         let corrections = if is_counter { self.corrections } else { 0.0 };
         Some(Value::Number(self.last - self.first + corrections))
+    }
+
+    fn add_reset(&mut self, lost: &f64) {
+        self.resets += 1;
+        self.corrections += lost;
     }
 }
 
@@ -80,6 +88,15 @@ impl RollupValues for HistogramRollup {
         difference.hint = ResetHint::Gauge;
         difference.compact(0);
         Some(Value::Histogram(Arc::new(difference)))
+    }
+
+    fn add_reset(&mut self, lost: &Arc<Histogram>) {
+        self.resets += 1;
+        let mut corrections = Histogram::clone(lost);
+        if self.corrections.as_ref().is_some_and(|earlier| corrections.add(earlier).is_err()) {
+            self.sum = None;
+        }
+        self.corrections = Some(Arc::new(corrections));
     }
 }
 

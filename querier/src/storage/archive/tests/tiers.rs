@@ -3,6 +3,7 @@
 
 mod complete;
 mod estimated_samples;
+mod expired;
 mod faults;
 mod floats;
 mod imported;
@@ -172,7 +173,19 @@ fn queries_each() -> u32 {
     campaign().map_or(60, |_| 400)
 }
 
-/// One of `all`. The last ones need samples, so a campaign, which is about tiers, leaves these out.
+/// The number of archives that a test writes: `usual`, or enough for a campaign.
+fn cases(usual: u32, queries_each: u32) -> u32 {
+    campaign().map_or(usual, |all| all.div_ceil(queries_each))
+}
+
+/// Reports the progress of a campaign.
+fn report_compared(queries: usize) {
+    if campaign().is_some() {
+        writeln!(std::io::stdout(), "compared\t{queries}").unwrap();
+    }
+}
+
+/// One of `all`. The last ones need samples, so a campaign leaves them to the comparison in [`expired`].
 fn choose<T: Clone + Debug + 'static>(all: &'static [T], need_samples: usize) -> Select<T> {
     select(&all[..all.len() - campaign().map_or(0, |_| need_samples)])
 }
@@ -237,7 +250,7 @@ async fn padding_puts_a_page_boundary_inside_a_series_in_both_layouts() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(campaign().map_or(6, |all| all.div_ceil(queries_each()))))]
+    #![proptest_config(ProptestConfig::with_cases(cases(6, queries_each())))]
     #[test]
     #[ignore = "slow"]
     fn tiers_give_the_results_of_samples(
@@ -266,9 +279,7 @@ proptest! {
             }
             Ok::<_, TestCaseError>(())
         })?;
-        if campaign().is_some() {
-            writeln!(std::io::stdout(), "compared\t{}", queries.len()).unwrap();
-        }
+        report_compared(queries.len());
     }
 }
 

@@ -11,6 +11,7 @@ use promql::fragment::{Fragment, RangeFunction, Window};
 
 use super::super::cover::{Demand, Spread};
 use super::super::read_ahead::{bytes_each, usual_bytes};
+use super::super::widening::weighs_rollups;
 
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
@@ -108,8 +109,24 @@ const fn spacing_ms(CutGrid { step_ms, steps, width_ms, .. }: CutGrid) -> i64 {
     }
 }
 
+/// The numbers of rollups that are read for a window. Some functions need more of them where they are approximate.
+pub(super) fn numbers_to_read(window: &Window, is_approximate: bool) -> Vec<RollupNumber> {
+    use RollupNumber as N;
+    let is_extreme = matches!(
+        window,
+        Window::Range { function: RangeFunction::MinOverTime | RangeFunction::MaxOverTime, .. }
+    );
+    let estimates = is_extreme || weighs_rollups(window);
+    let for_estimates = [N::Sum, N::Min, N::Max, N::Resets, N::Changes];
+    let is_read = |number: &N| {
+        numbers_for(window).contains(number)
+            || (is_approximate && estimates && for_estimates.contains(number))
+    };
+    N::ALL.into_iter().filter(is_read).collect()
+}
+
 /// The numbers of rollups that a window needs beside the first and the last sample.
-pub(super) fn numbers_for(window: &Window) -> &'static [RollupNumber] {
+fn numbers_for(window: &Window) -> &'static [RollupNumber] {
     let function = match window {
         Window::Range { function, .. } => function,
         // For estimated samples. The sum shows whether there was a NaN.

@@ -1,6 +1,6 @@
 //! Samples as the kernels read them, and what tiers still know of those that have outlived their retention: how their values
 //! are spread if the fragment and the series have that, and else the first and the last one of each rollup.
-//! Where windows are widened, the kernels get the rollups, too. Requests for samples also get estimates between these two.
+//! Range functions and widened selectors get the rollups, too. Requests for samples also get estimates between these two.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) struct ExpiredSource {
     gone: Vec<Stretch>,
     /// When there are samples, if distributions stand for all others.
     sampled: Vec<TimeRange>,
-    /// Where windows are widened to rollups.
+    /// Where the kernels get whole rollups.
     downsampled: Vec<DownsampledRange>,
     estimates_samples: bool,
 }
@@ -280,7 +280,9 @@ impl Thinned {
             histograms.push(t, value, range);
         }
         if of.last_ms > of.first_ms {
-            histograms.push(of.last_ms, without_neighbour(&of.last), range);
+            let last =
+                if of.count > 2 { without_neighbour(&of.last) } else { Arc::clone(&of.last) };
+            histograms.push(of.last_ms, last, range);
         }
         if of.is_stale {
             let marker = Histogram { sum: stale_nan(), ..Histogram::default() };

@@ -19,7 +19,7 @@ use super::super::cover::{Cover, Demand, Spread};
 use super::super::cuts;
 use super::super::local_run::LocalRuntime;
 use super::super::widening::Widening;
-use super::cost::{ReadCosts, coarsest_joined, may_check_sums, numbers_for};
+use super::cost::{ReadCosts, coarsest_joined, may_check_sums, numbers_to_read};
 use super::fetch::PartitionInput;
 use super::scan::{RollupLayout, SumCheck};
 
@@ -112,7 +112,8 @@ impl ArchiveSelection {
         let samples = archive.select(tenant, matchers, tiers.samples);
         let rollups = archive.select_rolled(tenant, matchers, &tiers.rollups);
         let (samples, rollups) = try_join(samples, rollups).await?;
-        let rollups = rollups.with_numbers(numbers_for(&fragment.window)).joined_up_to(joined);
+        let numbers = numbers_to_read(&fragment.window, !widening.ranges().is_empty());
+        let rollups = rollups.with_numbers(&numbers).joined_up_to(joined);
         Ok(Self {
             tiers,
             widening,

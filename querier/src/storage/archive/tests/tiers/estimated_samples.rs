@@ -76,6 +76,7 @@ async fn a_range_selector_has_estimates_and_says_so_but_functions_do_not_read_th
         assert_eq!(found, Some(samples), "{}", text(&body));
         assert_eq!(infos(&body).0[0].contains("are estimates"), samples == 18, "{}", text(&body));
     }
-    let (_, body) = answer(&sides.divided, ask("quantile_over_time(1, gauge[6h])")).await;
-    assert_eq!(json(&body)["data"]["result"][0]["value"][1], "1");
+    let (_, body) = answer(&sides.divided, ask("stdvar_over_time(gauge[6h])")).await;
+    let variance = json(&body)["data"]["result"][0]["value"][1].take();
+    assert!(is_close(&variance, &(99.0 * 99.0 * 59.0 / 3_600.0).to_string().into()), "{variance}");
 }

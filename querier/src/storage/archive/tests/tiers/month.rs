@@ -22,7 +22,7 @@ const EXPECTED: &str = "\
 | `max_over_time(load[1h])` | 112.000 | 112.000 | none |
 | `avg_over_time(load[1h])` | 103.983 | 103.983 | none |
 | `rate(requests_total[1h15s])` | 3.465 | 3.465 | 0.0 %, with an info |
-| `quantile_over_time(0.9, load[1h])` | 111.000 | 110.000 | 2.1 %, with an info |
+| `quantile_over_time(0.9, load[1h])` | 111.000 | 111.413 | 0.8 %, with an info |
 ";
 
 /// A counter that begins anew every few days, and a gauge; both follow the time of day, with noise.
