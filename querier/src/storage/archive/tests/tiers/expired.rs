@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::Matcher;
 use promql::ast::ValueType;
+use promql::fragment::RangeFunction;
 use promql::functions::{FUNCTIONS as ALL_FUNCTIONS, lookup};
 
 use self::accuracy::{ACCURACIES, Point};
@@ -201,7 +202,10 @@ async fn faults(
         Some(format!("{broken}: {} at {t}: {found:?} instead of {raw:?}; {query:?}", query.text()))
     };
     let mut faults: Vec<String> = query.times().filter_map(fault).collect();
-    if query.steps > 1 {
+    // The shares of other functions depend slightly on whether an adjacent rollup was read.
+    if query.steps > 1
+        && RangeFunction::named(query.function).is_some_and(RangeFunction::weighs_rollups)
+    {
         let instant = Query { steps: 0, ..query.clone() };
         let alone = points(&answer(&sides.divided, instant.request()).await);
         let [alone, among] =
