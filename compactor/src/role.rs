@@ -1,6 +1,7 @@
 //! The compactor of a node: starts merges and upkeep on the archive that its cluster has.
 
 use std::sync::{Arc, Once};
+use std::time::Duration;
 
 use archive::store::ArchiveStore;
 use chassis::Context;
@@ -21,6 +22,9 @@ use crate::retention::{Config, StoredRetention};
 use crate::store_failure::StoreFailure;
 use crate::upkeep::schedule::Schedule;
 use crate::workers::Workers;
+
+/// How long a stopping compactor waits for the store to delete its claims. Otherwise they expire after a minute.
+const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Merges closed samples into the archive. Any number of nodes may do so.
 #[derive(Debug, Clone)]
@@ -79,14 +83,9 @@ impl Compactor {
         let (compactor, context) = (self.clone(), &self.context);
         let (metrics, workers) = (CompactorMetrics::default(), Workers::new(context));
         metrics.register(&mut context.metrics.lock());
-        let stopping = context.tasks.stopping();
         // Merging computes for hours, so it has a thread of its own: queries and writes keep all of theirs.
         let spawned = context.tasks.spawn_on_thread("compactor", move || async move {
-            tokio::select! {
-                biased;
-                () = stopping => {}
-                () = compactor.follow(&metrics, &workers) => {}
-            }
+            compactor.follow(&metrics, &workers).await;
         });
         if let Err(error) = spawned {
             error!(%error, "failed to start the compactor thread, so this node cannot archive; raise the thread limit \
@@ -146,22 +145,29 @@ impl Compactor {
         Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-conflict", text))
     }
 
-    /// Works on the newest store. What was begun on another one is broken off, as by a crash.
+    /// Works on the newest store until the process stops. Work on another store is abandoned, as in a crash.
     async fn follow(&self, metrics: &CompactorMetrics, workers: &Workers) {
         let mut stores = self.store.subscribe();
         loop {
             let store = stores.borrow_and_update().clone();
+            let archive = store.map(|store| Archive::new(store, Arc::clone(&self.context.clock)));
             tokio::select! {
-                _ = stores.changed() => {}
-                () = self.run(store, metrics.clone(), workers.clone()) => {}
+                biased;
+                () = self.context.tasks.stopping() => {}
+                _ = stores.changed() => continue,
+                () = self.run(archive.clone(), metrics.clone(), workers.clone()) => continue,
             }
+            if let Some(archive) = archive {
+                tokio::time::timeout(GIVE_BACK_TIMEOUT, archive.claims.give_back_all()).await.ok();
+            }
+            return;
         }
     }
 
-    async fn run(&self, store: Option<ArchiveStore>, metrics: CompactorMetrics, workers: Workers) {
-        let Context { problems, clock, .. } = &self.context;
-        let Some(store) = store else { return std::future::pending().await };
-        let (archive, progress) = (Archive::new(store, Arc::clone(clock)), self.progress.clone());
+    async fn run(&self, archive: Option<Archive>, metrics: CompactorMetrics, workers: Workers) {
+        let Some(archive) = archive else { return std::future::pending().await };
+        let problems = &self.context.problems;
+        let progress = self.progress.clone();
         let resources =
             MergeResources { metrics, progress, workers, ..MergeResources::new(archive) };
         let (config, stored) = (self.config.clone(), self.stored.clone());

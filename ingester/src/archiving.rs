@@ -24,6 +24,7 @@ use model::time::format_duration;
 use model::{Day, Failure, PartitionId, TimestampMs};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
+use tokio::time::Instant;
 
 use crate::control_plane::deletes::DeleteControl;
 use crate::coordination::records::LocalRecords;
@@ -32,7 +33,7 @@ use crate::local_node::LocalNode;
 use crate::partitions::LocalPartition;
 use copies::NodeCopies;
 use hand_over::status::HandOverStatus;
-use hand_over::{ArchiveLag, HandOverTask};
+use hand_over::{ArchiveLag, HandOverTask, Overdue};
 use meta_group::begin_level;
 
 /// As in the bundled alert `VarveArchiveBehind`.
@@ -50,6 +51,7 @@ pub(crate) struct Archiver {
     pub(crate) copies: NodeCopies,
     /// `None` while no samples leave.
     pub(crate) leaving: Mutex<Option<HandOverTask>>,
+    pub(crate) overdue: Mutex<Overdue>,
 }
 
 impl Archiver {
@@ -188,6 +190,7 @@ impl ArchiveWriter for Archiver {
     fn pause_reason(&self) -> Option<String> {
         // Both have problems of their own.
         if self.leaving.lock().is_none() || self.hand_over.store_failure().is_some() {
+            *self.overdue.lock() = Overdue::default();
             return None;
         }
         if let Some(failure) = self.hand_over.failure() {
@@ -200,7 +203,8 @@ impl ArchiveWriter for Archiver {
         let mut lag = ArchiveLag::of(&self.node.partitions.view(), archived, late_ms);
         // A later sample was stored while a clock was wrong.
         lag.newest_ms = lag.newest_ms.min(self.node.context.clock.now_ms());
-        (lag.behind_ms() > BEHIND_MS_MAX).then(|| {
+        let is_overdue = lag.behind_ms() > BEHIND_MS_MAX;
+        self.overdue.lock().note(archived, is_overdue, Instant::now()).then(|| {
             format!(
                 "archiving is more than {} behind, and samples stay on the nodes; check that a compactor runs, and its log",
                 format_duration(BEHIND_MS_MAX)

@@ -9,10 +9,11 @@
 //! They save work, and nothing relies on them: of two that do the same, the first commit counts. A claim that nobody
 //! renews is free after a minute by the store's clock, whatever the clocks of nodes show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use object_store::PutPayload;
 use object_store::path::Path;
 use tokio::sync::Mutex;
@@ -43,6 +44,8 @@ pub struct Claims {
     store: ArchiveStore,
     /// Claims of ours that could not be given back, by their work.
     kept: Arc<Mutex<BTreeMap<Path, u32>>>,
+    /// The objects of the claims that have neither been given back nor failed.
+    held: Arc<Mutex<BTreeSet<Path>>>,
     /// The last reading of the store's clock, and when it arrived.
     reading: Arc<Mutex<Option<(i64, Instant)>>>,
 }
@@ -79,7 +82,7 @@ impl Claims {
     /// The claims of the archive in `store`.
     #[must_use]
     pub fn new(store: ArchiveStore) -> Self {
-        Self { store, kept: Arc::default(), reading: Arc::default() }
+        Self { store, kept: Arc::default(), held: Arc::default(), reading: Arc::default() }
     }
 
     /// Claims `work`, unless somebody works on it.
@@ -96,7 +99,7 @@ impl Claims {
             && !newest.has_failed
         {
             if ours == Some(number) {
-                return Ok(Claimed::Ours(self.claim(work, number, failures(&tries, true))));
+                return Ok(Claimed::Ours(self.claim(work, number, failures(&tries, true)).await));
             }
             is_running =
                 self.estimated_now_ms().await?.saturating_sub(newest.renewed_ms) < STALE_MS;
@@ -107,7 +110,15 @@ impl Claims {
         if is_running || !self.store.create(&try_path(work, number), PutPayload::default()).await? {
             return Ok(Claimed::Others(failures));
         }
-        Ok(Claimed::Ours(self.claim(work, number, failures)))
+        Ok(Claimed::Ours(self.claim(work, number, failures).await))
+    }
+
+    /// Gives back all work, so that others need not wait until it is stale. For a process that has stopped working.
+    #[chassis::boxed]
+    pub async fn give_back_all(&self) {
+        let held = std::mem::take(&mut *self.held.lock().await);
+        // A claim that remains expires after a minute.
+        join_all(held.iter().map(|path| self.store.delete(path))).await;
     }
 
     /// Whether `work` is ours, which is done once, and claimed for good.
@@ -160,7 +171,8 @@ impl Claims {
         Ok(read_ms.saturating_add(at.elapsed().as_millis().try_into().unwrap_or(i64::MAX)))
     }
 
-    fn claim(&self, work: &Path, number: u32, failures: u32) -> Claim {
+    async fn claim(&self, work: &Path, number: u32, failures: u32) -> Claim {
+        self.held.lock().await.insert(try_path(work, number));
         Claim { claims: self.clone(), work: work.clone(), number, failures }
     }
 
@@ -219,7 +231,10 @@ impl Claim {
     /// it again, or others find us dead.
     #[chassis::boxed]
     pub async fn give_back(self) {
-        if self.claims.store.delete(&try_path(&self.work, self.number)).await.is_err() {
+        let path = try_path(&self.work, self.number);
+        let deleted = self.claims.store.delete(&path).await;
+        self.claims.held.lock().await.remove(&path);
+        if deleted.is_err() {
             self.claims.kept.lock().await.insert(self.work, self.number);
         }
     }
@@ -230,6 +245,7 @@ impl Claim {
     /// When the store does not answer.
     #[chassis::boxed]
     pub async fn fail(self) -> Result<u32, ArchiveError> {
+        self.claims.held.lock().await.remove(&try_path(&self.work, self.number));
         let failed = folder(&self.work).join(format!("{}.failed", self.number));
         self.claims.store.create(&failed, PutPayload::default()).await?;
         Ok(self.failures.saturating_add(1))
@@ -296,6 +312,21 @@ mod tests {
         assert_eq!(store.objects().head(&clock).await.unwrap().e_tag, first);
         tokio::time::advance(Duration::from_secs(10)).await;
         ours(&b, &work).await;
+    }
+
+    #[tokio::test]
+    async fn a_claimant_that_stops_gives_back_only_its_unfinished_work() {
+        let store = store();
+        let stopping = Claims::new(store.clone());
+        let other = Claims::new(store);
+        let unfinished = Path::from("merges/7/one");
+        let passed_on = Path::from("merges/7/two");
+        ours(&stopping, &unfinished).await;
+        ours(&stopping, &passed_on).await.give_back().await;
+        ours(&other, &passed_on).await;
+        stopping.give_back_all().await;
+        assert_eq!(ours(&other, &unfinished).await.failures, 0);
+        assert_eq!(failures_of_others(&stopping, &passed_on).await, 0);
     }
 
     #[test]

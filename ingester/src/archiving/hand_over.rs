@@ -58,7 +58,7 @@ use shipping::ship;
 use status::HandOverStatus;
 use steps::{HandOverStep, PartitionInputs};
 
-pub(crate) use lag::ArchiveLag;
+pub(crate) use lag::{ArchiveLag, Overdue};
 pub(crate) use shipping::{LeaderView, has_delete_ended, is_replaceable};
 pub use status::ShipmentProgress;
 

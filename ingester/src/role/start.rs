@@ -153,6 +153,7 @@ impl Ingester {
             hand_over,
             copies,
             leaving: Mutex::default(),
+            overdue: Mutex::default(),
         });
         // No request is served yet, so no part has proposed anything to a partition for one.
         archiver.note_opened_logs();

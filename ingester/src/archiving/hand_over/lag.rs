@@ -1,11 +1,30 @@
 //! How far the archive is behind.
 
+use std::time::Duration;
+
 use head::WINDOW_HOURS;
 use model::{Day, TimestampMs};
+use tokio::time::Instant;
 
 use crate::partitions::LocalPartitionsView;
 
 const HOUR_MS: i64 = 3_600_000;
+
+/// How long a day may take once it is overdue. A backfill or a shorter `--archive.late` makes days overdue at once, and
+/// their merges may first have to wait for the claim of a compactor that has crashed.
+const OVERDUE_GRACE: Duration = Duration::from_mins(30);
+
+/// The newest archived day, and since when the next one is overdue.
+#[derive(Debug, Default)]
+pub(crate) struct Overdue(Option<(Day, Instant)>);
+
+impl Overdue {
+    /// Notes whether the day after `archived` is overdue. Returns whether that has lasted for too long.
+    pub(crate) fn note(&mut self, archived: Day, is_overdue: bool, now: Instant) -> bool {
+        self.0.take_if(|(day, _)| !is_overdue || *day != archived);
+        is_overdue && now - self.0.get_or_insert((archived, now)).1 >= OVERDUE_GRACE
+    }
+}
 
 /// What says how far the archive is behind, in the time of samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +67,23 @@ impl ArchiveLag {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backlog_is_a_pause_only_while_no_day_is_archived() {
+        let start = Instant::now();
+        let mut overdue = Overdue::default();
+        for (minute, archived, is_overdue, expected) in [
+            (0, 3, true, false),
+            (20, 3, true, false),
+            (40, 4, true, false),
+            (70, 4, true, true),
+            (71, 4, false, false),
+            (72, 4, true, false),
+        ] {
+            let now = start + Duration::from_mins(minute);
+            assert_eq!(overdue.note(Day(archived), is_overdue, now), expected, "{minute}");
+        }
+    }
 
     #[test]
     fn the_archive_is_behind_once_the_next_day_could_be_there() {
