@@ -13,17 +13,20 @@
 //! for which it waits a limited time. A process without replicas needs a quorum of any partition, and a [`replacement`] also needs
 //! its replicas.
 //! It stays ready when a quorum is lost later: all processes would leave their load balancer at once, and clients would get
-//! neither the reason nor stale reads.
+//! neither the reason nor stale reads. Only a node that keeps failing to reach a quorum which another node confirms becomes unready.
 
 mod foreign_peers;
 mod replacement;
+mod second_opinion;
 mod verdict;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use archive::store::Activity;
-use chassis::problems::ProblemKind;
+use chassis::grpc::Dialer;
+use chassis::problems::{ProblemHandle, ProblemKind};
 use chassis::readiness::Phase;
 use chassis::{Context, Readiness, jitter};
 use cluster::overview::Overview;
@@ -31,6 +34,7 @@ use cluster_archive::{ArchiveStatus, ProcessArchive};
 use futures::FutureExt;
 use proto::meta::CallingNode;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use crate::archiving::Archiver;
@@ -38,11 +42,14 @@ use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::observer::Observer;
 use crate::control_plane::succession::OtherCluster;
 use crate::coordination::records::LocalRecords;
+use crate::fitness::stalls::Stalls;
+use crate::fitness::{Fitness, UNFIT_GRACE, probes};
 use crate::gate::Gate;
 use crate::partitions::LocalPartitions;
 use crate::status::NodeStatus;
 use crate::status::overview::OverviewWatch;
 use foreign_peers::ForeignPeers;
+use second_opinion::SecondOpinion;
 use verdict::{Verdict, without_quorum};
 
 /// Between two checks.
@@ -51,6 +58,8 @@ const INTERVAL: Duration = Duration::from_secs(3);
 const WAITING_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the start waits for a quorum before it goes on without one. Usually the process is then ready when it says so.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
+/// A quorum that is missing for less is not worth a second opinion.
+const ELECTION_TIME: Duration = Duration::from_secs(1);
 
 /// Keeps the readiness and the problems of a process up to date.
 #[derive(Debug)]
@@ -63,6 +72,9 @@ pub struct HealthMonitor {
     verdict: Verdict,
     foreign_peers: ForeignPeers,
     overview: OverviewWatch,
+    second_opinion: SecondOpinion,
+    stalls: Stalls,
+    unfit: ProblemHandle,
     /// Whether the process has been ready.
     was_ready: watch::Sender<bool>,
     /// Whether the log says that it is not.
@@ -87,6 +99,18 @@ pub(crate) struct CheckedNode {
 enum Source {
     Ingester(Arc<CheckedNode>),
     Observer(Box<Observer>),
+}
+
+impl Source {
+    /// `None` for a single node, which has no links.
+    fn links(&self) -> Option<(&Fitness, &Dialer)> {
+        match self {
+            Self::Ingester(node) => {
+                Some((&node.status.meta.fitness, &node.membership.as_ref()?.dialer))
+            }
+            Self::Observer(observer) => Some((&observer.fitness, &observer.dialer)),
+        }
+    }
 }
 
 impl HealthMonitor {
@@ -127,6 +151,9 @@ impl HealthMonitor {
             verdict: Verdict::new(context.problems.clone()),
             foreign_peers: ForeignPeers::new(&context.problems),
             overview: OverviewWatch::default(),
+            second_opinion: SecondOpinion::default(),
+            stalls: Stalls::default(),
+            unfit: context.problems.handle(ProblemKind::NodeUnfit).with_grace(UNFIT_GRACE).logged(),
             was_ready: watch::Sender::new(false),
             has_warned: false,
             displaced: None,
@@ -138,6 +165,9 @@ impl HealthMonitor {
     pub async fn start(self) {
         self.readiness.withhold(Some("waiting for a quorum".to_owned()));
         let (tasks, mut was_ready) = (self.context.tasks.clone(), self.was_ready.subscribe());
+        if let Some((fitness, dialer)) = self.source.links() {
+            tasks.spawn_until_stopping("probes", probes::run(fitness.clone(), dialer.clone()));
+        }
         tasks.spawn_until_stopping("health", self.run());
         let ready = was_ready.wait_for(|was_ready| *was_ready).map(drop);
         tokio::time::timeout(START_TIMEOUT, ready).await.ok();
@@ -154,13 +184,19 @@ impl HealthMonitor {
             let awaited = awaited.filter(|_| !*self.was_ready.borrow());
             let is_waiting = awaited.is_some() || self.verdict.lacks_quorum();
             let displaced = || self.displaced.clone();
-            self.publish(forgotten.or_else(displaced).or_else(|| self.suspension()).or(awaited));
+            let unready = forgotten.or_else(displaced).or_else(|| self.suspension());
+            self.publish(unready.or(awaited).or_else(|| self.verdict.cut_off()));
+            self.note_fitness();
             let interval = if is_waiting { WAITING_INTERVAL } else { INTERVAL };
             match &self.source {
                 Source::Ingester(ingester) => {
                     self.overview.pause(&ingester.status, interval, &self.context.tasks).await;
                 }
-                Source::Observer(_) => jitter::sleep(interval).await,
+                Source::Observer(_) => {
+                    let due = Instant::now() + jitter::spread(interval);
+                    sleep_until(due).await;
+                    self.stalls.note(due, Instant::now());
+                }
             }
         }
         // Returning would clear the problems, and the ruler would resolve their alerts while the process stops.
@@ -202,8 +238,14 @@ impl HealthMonitor {
         let own_lease = *health.archive.lease.lock();
         let leases = if overview.nodes.len() == 1 { own_lease } else { overview.leases() };
         self.verdict.note_leases(leases, &overview);
-        self.verdict.note_cluster(&overview);
-        if *self.was_ready.borrow() {
+        let is_confirmed = self.second_opinion.confirms_quorum() || meta.fitness.has_slow_link();
+        self.verdict.note_cluster(&overview, is_confirmed);
+        if self.verdict.has_lacked_for(ELECTION_TIME) {
+            self.second_opinion.update(&overview, &meta.transport).await;
+        } else {
+            self.second_opinion = SecondOpinion::default();
+        }
+        if was_ready {
             return None;
         }
         let replacing = replacement::awaited(ingester, &overview);
@@ -237,7 +279,7 @@ impl HealthMonitor {
             Ok(overview) => {
                 self.displaced = None;
                 self.verdict.note_leases(overview.leases(), overview);
-                self.verdict.note_cluster(overview);
+                self.verdict.note_cluster(overview, false);
                 self.verdict.awaited_quorum(overview, |_| false)
             }
             Err(failure) => {
@@ -250,6 +292,17 @@ impl HealthMonitor {
                 )
             }
         }
+    }
+
+    /// Reports the faults that this process has found, and whether others should do its work.
+    fn note_fitness(&self) {
+        let Some((fitness, _)) = self.source.links() else { return };
+        let judgment = fitness.judgment();
+        let found = fitness.found().into_iter().find_map(|fault| judgment.message(fault));
+        let unable = self.verdict.cut_off().or_else(|| self.stalls.message());
+        let is_unfit = judgment.is_sick(fitness.own()) || unable.is_some();
+        self.unfit.report(found.or(unable));
+        self.context.is_unfit.store(is_unfit, Ordering::Relaxed);
     }
 
     /// Series refs, cached results and the archive belong to the previous cluster, so only a restart can follow another one.

@@ -18,6 +18,7 @@
 //! |---|---|
 //! | [`role`] | builds the parts, and passes calls on to them |
 //! | [`http`], [`health`] | status pages and admin commands; readiness and problems |
+//! | [`fitness`] | which nodes are sick, and which links are broken |
 //! | [`archiving`] | samples leave a day at a time, and a partition keeps each until the archive confirms it |
 //! | [`control_plane`] | opens and repairs replicas, moves them to where the table wants them, and splits partitions |
 //! | [`data_path`] | reads and writes, checkpoints, retention and forwarding |
@@ -47,6 +48,7 @@ mod control_plane;
 mod coordination;
 mod data_path;
 mod error;
+mod fitness;
 mod gate;
 mod grpc;
 mod health;

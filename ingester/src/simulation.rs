@@ -45,6 +45,7 @@ mod running;
 mod schedule;
 mod senders;
 mod shape;
+mod sick_network;
 mod site;
 mod small_tenants;
 mod source;

@@ -26,13 +26,14 @@ mod tenant_series;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use model::PartitionId;
 use parking_lot::Mutex;
 use proto::meta::ReportAnswer;
 
 use crate::level;
 use crate::meta::access::MetaAccess;
 use crate::metrics::SplitMetrics;
-use crate::partitions::LocalPartitionsView;
+use crate::partitions::{LocalPartition, LocalPartitionsView};
 use announcement::AnnouncedMerge;
 use deferral::MakingRoom;
 use health::NodeHealth;
@@ -127,6 +128,11 @@ impl NodeStatus {
             archive_copy: self.health.archive.move_progress.lock().clone(),
             ..of_sources
         }
+    }
+
+    /// This node's replica of a partition.
+    pub(crate) fn replica(&self, id: PartitionId) -> Option<LocalPartition> {
+        self.partitions.all().into_iter().find(|local| local.id == id)
     }
 
     /// The fields of a report that the sources set.

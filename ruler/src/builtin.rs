@@ -19,6 +19,7 @@ use alerting::posted_alert::{Fingerprint, PostedAlert};
 use chassis::Context;
 use chassis::access::Scope;
 use chassis::problems::{ProblemKind, restrict_tenants};
+use cluster::clock::ClockVerdict;
 use cluster::records::RulerLease;
 use model::{Labels, TenantId, TimestampMs};
 use tokio::sync::watch;
@@ -61,7 +62,7 @@ struct Definition {
 }
 
 /// Problems that stop notifications have none: it would not be delivered either.
-const DEFINITIONS: [Definition; 19] = [
+const DEFINITIONS: [Definition; 20] = [
     Definition {
         kind: ProblemKind::WritesRefused,
         name: "VarveWritesRefused",
@@ -79,6 +80,12 @@ const DEFINITIONS: [Definition; 19] = [
         name: "VarveNodeForgotten",
         severity: "warning",
         summary: "A node that was removed from the cluster is still running.",
+    },
+    Definition {
+        kind: ProblemKind::NodeUnfit,
+        name: "VarveNodeUnfit",
+        severity: "warning",
+        summary: "A node or a link between nodes is faulty, so other nodes do the work.",
     },
     Definition {
         kind: ProblemKind::ArchiveFailing,
@@ -243,6 +250,9 @@ impl BuiltinAlerts {
         loop {
             self.context.tasks.ticker().next(INTERVAL).await;
             let is_isolated = self.dispatcher.is_isolated();
+            if self.is_relieved() {
+                continue;
+            }
             if is_isolated {
                 self.dispatcher.stand_in_for_operator();
             }
@@ -253,6 +263,13 @@ impl BuiltinAlerts {
             self.send_to_alertmanagers();
             self.record(started.elapsed() >= SETTLE_TIME).await;
         }
+    }
+
+    /// Whether other rulers do the work of this one because of its clock. Its alerts would have wrong times.
+    fn is_relieved(&self) -> bool {
+        self.lease.is_fresh()
+            && self.lease.clock() == ClockVerdict::Wrong
+            && self.lease.units().borrow().is_empty()
     }
 
     /// An alert for each kind of problem that there is now. It names no node, so all rulers raise the same one.

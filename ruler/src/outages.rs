@@ -26,8 +26,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const INTERRUPTION_MS_MIN: i64 = 8_000;
 
 /// The problems that are outages. Every process has them, with the partitions that they concern.
-const CAUSES: [ProblemKind; 3] =
-    [ProblemKind::WritesRefused, ProblemKind::QuorumLost, ProblemKind::RestoreInProgress];
+const CAUSES: [ProblemKind; 4] = [
+    ProblemKind::WritesRefused,
+    ProblemKind::QuorumLost,
+    ProblemKind::QuorumUnreachable,
+    ProblemKind::RestoreInProgress,
+];
 
 /// Tracks outages.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! The components a role is built with, as opposed to the settings in its `Config`.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use model::Clock;
 use parking_lot::Mutex;
@@ -26,6 +27,8 @@ pub struct Context {
     pub tasks: Tasks,
     /// What is wrong with this process right now.
     pub problems: Problems,
+    /// Whether other processes should take its rule groups and scrape targets. The health check sets it.
+    pub is_unfit: Arc<AtomicBool>,
     /// The memory limit, to which large allocations are charged.
     pub memory: ProcessMemory,
     /// What the node listens on and reaches others by, if not the machine's own network.
@@ -46,6 +49,7 @@ impl Context {
             metrics,
             tasks: Tasks::new(),
             problems: Problems::default(),
+            is_unfit: Arc::default(),
             memory: ProcessMemory::default(),
             network: None,
             egress: Egress::Anywhere,

@@ -51,12 +51,16 @@ mod dialer;
 mod draining;
 mod failure;
 mod identity;
+mod keep_alive;
+mod suspects;
 
 pub use certificates::Certificates;
 pub use dialer::Dialer;
 pub use draining::Draining;
 pub use failure::{ERROR_ID, denied, describe, failure, status};
 pub use identity::{Caller, Identity};
+use keep_alive::{ACKNOWLEDGEMENT_TIMEOUT, KeepAlive, SERVER_PING_INTERVAL};
+pub use suspects::Suspects;
 
 /// Connections that are served at a time; every other node keeps a handful.
 const CONNECTIONS_MAX: usize = 4_096;
@@ -69,12 +73,6 @@ const WINDOW_BYTES: (u32, u32) = (4 << 20, 32 << 20);
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// The most bytes of a call's headers.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
-/// How long a connection may be silent before the caller pings the server, and how long the answer may take. A
-/// connection that a failover needs must carry a long-lived stream, or be a [`Dialer::standby_channel`]: others are not pinged
-/// while idle.
-const PING: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(4));
-/// The same interval for the server, whose ping only releases what a lost caller has held.
-const SERVER_PING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a caller may take to prove itself.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long connecting may take.
@@ -108,7 +106,7 @@ pub struct GrpcServer {
 }
 
 /// A connection, encrypted if the caller has proven itself.
-type Greeted<S> = Either<S, TlsStream<S>>;
+type Greeted<S> = KeepAlive<Either<S, TlsStream<S>>>;
 
 /// How a server has callers prove that they belong to the cluster.
 #[derive(Debug, Clone)]
@@ -183,7 +181,7 @@ impl GrpcServer {
                 .max_header_list_size(HEADER_BYTES_MAX)
                 .max_concurrent_streams(STREAMS_MAX)
                 .keep_alive_interval(SERVER_PING_INTERVAL)
-                .keep_alive_timeout(PING.1)
+                .keep_alive_timeout(ACKNOWLEDGEMENT_TIMEOUT)
                 .serve_connection(stream, service)
         };
         let listener = Listener::start(socket, accepting, tasks, greet, serve)?;
@@ -257,23 +255,23 @@ async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     tls: Option<Arc<MutualTls>>,
     stream: S,
 ) -> io::Result<Greeted<S>> {
-    let Some(tls) = tls else { return Ok(Either::Left(stream)) };
+    let Some(tls) = tls else { return Ok(KeepAlive::server(Either::Left(stream))) };
     let handshake = tls.certificates.server().accept(stream);
     let shown = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
     let shown = shown.map_err(io::Error::from).flatten();
-    // Who only looks whether somebody listens hangs up by himself, and was refused nothing.
+    // A port probe closes the connection by itself, which is not a refusal.
     let is_refusal =
         |error: &io::Error| matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut);
     if shown.as_ref().is_err_and(is_refusal) {
         tls.refused.inc();
     }
-    Ok(Either::Right(shown?))
+    Ok(KeepAlive::server(Either::Right(shown?)))
 }
 
 /// Who is at the other end of a connection that was greeted.
 fn caller<S>(tls: Option<&MutualTls>, stream: &TokioIo<Greeted<S>>) -> Caller {
     let Some(tls) = tls else { return Caller::ANYBODY };
-    tls.certificates.caller(match stream.inner() {
+    tls.certificates.caller(match stream.inner().stream() {
         Either::Left(_) => None,
         Either::Right(stream) => stream.get_ref().1.peer_certificates(),
     })

@@ -109,6 +109,12 @@ pub enum ProblemKind {
     ZoneMajority,
     /// Replicas or leaders are not balanced until a split has run.
     BalancingDeferred,
+    /// Work has moved because of a wrong clock, a slow disk, a sick node or a broken link.
+    NodeUnfit,
+    /// This node cannot reach a quorum that another node confirms.
+    QuorumUnreachable,
+    /// This ruler keeps skipping evaluations.
+    EvaluationsSkipped,
 }
 
 /// The current problems of one node, shared by its clones.
@@ -164,6 +170,9 @@ impl ProblemKind {
         Self::SourceDown,
         Self::ZoneMajority,
         Self::BalancingDeferred,
+        Self::NodeUnfit,
+        Self::QuorumUnreachable,
+        Self::EvaluationsSkipped,
     ];
 
     /// Its name in the metric and in the cluster status.
@@ -210,6 +219,9 @@ impl ProblemKind {
             Self::SourceDown => "source_down",
             Self::ZoneMajority => "zone_majority",
             Self::BalancingDeferred => "balancing_deferred",
+            Self::NodeUnfit => "node_unfit",
+            Self::QuorumUnreachable => "quorum_unreachable",
+            Self::EvaluationsSkipped => "evaluations_skipped",
         }
     }
 }

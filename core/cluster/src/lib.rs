@@ -19,6 +19,7 @@
 
 mod append;
 pub mod client;
+pub mod clock;
 pub mod deletes;
 mod evaluate;
 pub mod ha_pairs;

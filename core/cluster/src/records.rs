@@ -22,6 +22,8 @@ use model::records::limits::RecordLimit;
 use model::{Failure, FailureKind};
 use tokio::sync::watch;
 
+use crate::clock::ClockVerdict;
+
 pub use memory::MemoryRecords;
 // What requests and answers are made of: the log speaks it as well.
 pub use model::records::{
@@ -78,6 +80,12 @@ pub trait RulerLease: Debug + Send + Sync + 'static {
 
     /// Whether nobody else can own these units yet. Without that, a ruler starts nothing: no evaluation, no notification.
     fn is_fresh(&self) -> bool;
+
+    /// The cluster's verdict on the clock of this process. A ruler deletes by age only if its clock is right. With a wrong
+    /// clock, it has units only if all rulers' clocks are wrong.
+    fn clock(&self) -> ClockVerdict {
+        ClockVerdict::Right
+    }
 
     /// Asks all other rulers of the cluster. Each answer has the ruler's name; one that does not answer has the reason.
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)>;

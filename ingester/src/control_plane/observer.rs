@@ -25,14 +25,15 @@ use proto::meta::{AnnounceMergeRequest, OverviewRequest};
 use tonic::transport::Channel;
 
 use crate::control_plane::succession::{self, OtherCluster};
+use crate::fitness::{Fitness, STANDALONE};
 use crate::level;
 use crate::status::levels::demand;
 use crate::status::reported;
 
 /// How long one node may take. It waits for a second for those that are silent.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// More than thousands of nodes have to tell.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Nodes that are asked before the caller is told that none answers.
 const NODES_MAX: usize = 3;
 
@@ -40,7 +41,8 @@ const NODES_MAX: usize = 3;
 #[derive(Debug, Clone)]
 pub struct Observer {
     topology: TopologyWatch,
-    dialer: Dialer,
+    pub(crate) dialer: Dialer,
+    pub(crate) fitness: Fitness,
     /// The name and the problems of this process, which it reports with each question.
     process: Option<(String, Problems)>,
     /// `--cluster.peers`.
@@ -50,8 +52,9 @@ pub struct Observer {
 impl Observer {
     /// Asks the nodes that `topology` know.
     #[must_use]
-    pub const fn new(topology: TopologyWatch, dialer: Dialer) -> Self {
-        Self { topology, dialer, process: None, peers: Vec::new() }
+    pub fn new(topology: TopologyWatch, dialer: Dialer) -> Self {
+        let fitness = Fitness::new(STANDALONE, topology.clone());
+        Self { topology, dialer, fitness, process: None, peers: Vec::new() }
     }
 
     /// The same, reporting the `problems` of this process under its `name`: nodes cannot call a process without an ingester.
@@ -195,7 +198,8 @@ impl Observer {
         let own = own.map(|(name, problems)| (name.clone(), reported::of(name, problems)));
         let (process, problems) = own.unwrap_or_default();
         let cluster = Bytes::copy_from_slice(&cluster);
-        let request = OverviewRequest { cluster, process, problems, accepts_recent };
+        let link_faults = self.fitness.report();
+        let request = OverviewRequest { cluster, process, problems, accepts_recent, link_faults };
         let answer =
             tokio::time::timeout(ANSWER_TIMEOUT, client.overview(grpc::traced(request))).await;
         let answer = answer.map_err(|_| format!("no response within {ANSWER_TIMEOUT:?}"))?;

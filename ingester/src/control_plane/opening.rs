@@ -30,6 +30,7 @@ use crate::control_plane::quarantine::{RepairPlan, repair_plan};
 use crate::control_plane::restore::PreparedRestore;
 use crate::control_plane::split::loopback::Loopback;
 use crate::error::Error;
+use crate::fitness::Fitness;
 use crate::gate::Gate;
 use crate::level;
 use crate::meta::access::MetaAccess;
@@ -135,7 +136,8 @@ async fn open_groups(
     }
     let clock = OwnClock::new(Arc::clone(&context.clock));
     let transport = opener.raft.transport().clone();
-    let meta = MetaAccess { group, transport, clock };
+    let fitness = Fitness::new(identity.node, opener.topology.clone());
+    let meta = MetaAccess { group, transport, clock, fitness };
     let partitions = match opener.open_partitions(&meta, progress).await {
         Ok(partitions) => partitions,
         Err(error) => {

@@ -129,6 +129,8 @@ impl Reconciler {
             reconciler_tasks.begin("audit", audit::run(Arc::clone(&host)), tasks);
             reconciler_tasks.begin("disk", disk::watch(Arc::clone(&host)), tasks);
             reconciler_tasks.begin("clock", clock::watch(Arc::clone(&host)), tasks);
+        } else {
+            meta.clock.stand_alone();
         }
         reconciler_tasks.begin("split-watchdog", watchdog::run(Arc::clone(&host)), tasks);
         let meta_leader =

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster::client::{HaPairsNode, not_leader};
+use cluster::clock::ClockReading;
 use cluster::ha_pairs::{HaPair, HaPairStatus, HaReport};
 use cluster::origins::{OriginSample, OriginTable};
 use consensus::Candidate;
@@ -23,7 +24,6 @@ use tokio::time::Instant;
 use tonic::Status;
 use tracing::info;
 
-use crate::coordination::scrapers::live::ClockReading;
 use crate::level;
 use crate::meta::MetaCommand;
 use crate::meta::access::MetaAccess;
@@ -99,7 +99,7 @@ impl HaPairsNode for MetaHaPairs {
         let meta = self.leading().await?;
         let machine = meta.group.machine();
         let (leader, elections) = (meta.group.status().vote, machine.ha_elections());
-        let now = ClockReading { instant: Instant::now(), ms: meta.clock.now_ms() };
+        let now = meta.clock.read();
         let changes = self.heard.hear(leader, &report, &elections, now);
         if !changes.is_empty() {
             // Whoever has elected somebody before has seen to the level.

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use chassis::Context;
 use chassis::telemetry::list;
+use cluster::clock::ClockReading;
 use cluster::scrapers::{ScraperList, ScraperSchedule};
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
@@ -33,7 +34,7 @@ use crate::meta::access::AccessError;
 use crate::meta::scrapers::ClusterFeature;
 use crate::status::levels::FeatureError;
 use crate::status::{NodeStatus, ReportSource};
-use live::{ClockReading, LiveGateways};
+use live::LiveGateways;
 
 pub(crate) use registry::MetaScrapers;
 
@@ -172,7 +173,7 @@ impl Scheduler {
     async fn follow(&self) -> Result<(), FeatureError> {
         let meta = &self.status.meta;
         self.status.begin_feature(ClusterFeature::Scraping).await?;
-        let now = || ClockReading { instant: Instant::now(), ms: meta.clock.now_ms() };
+        let now = || meta.clock.read_agreed();
         if self.gateways.next(&meta.group.machine().scrapers(), now()).is_empty() {
             return Ok(());
         }

@@ -42,7 +42,8 @@ const TABLE: [(&str, &[&str]); 37] = [
     ("/varve.raft.v1.Raft/Replicate", &["ingester"]),
     ("/varve.raft.v1.Raft/Kept", &["ingester"]),
     ("/varve.raft.v1.Raft/Install", &["ingester"]),
-    ("/varve.meta.v1.Meta/Hello", &["ingester"]),
+    // Every role probes the nodes that it fails to reach.
+    ("/varve.meta.v1.Meta/Hello", &["gateway", "querier", "ruler", "compactor", "ingester"]),
     ("/varve.meta.v1.Meta/Join", &["ingester"]),
     ("/varve.meta.v1.Meta/Execute", &["ingester"]),
     ("/varve.meta.v1.Meta/Report", &["ingester"]),

@@ -14,6 +14,12 @@ use crate::status::reported::partitions;
 
 /// How long a quorum may be missing before that is a problem. An election takes a second or two.
 const QUORUM_GRACE: Duration = Duration::from_secs(5);
+/// How long a quorum does not count as lost while most of its replicas answer, and its leader may be among the silent nodes.
+/// A leader that no other node can call hands over by then.
+const SILENT_LEADER_GRACE: Duration = Duration::from_secs(20);
+/// How long a node may fail to reach a quorum that another node confirms, before it gives up its work and its readiness. Leaders normally
+/// move away from a broken link by then.
+const CUT_OFF_GRACE: Duration = Duration::from_secs(25);
 /// How long the archive may fail before that is a problem. It has been retried by then.
 const ARCHIVE_GRACE: Duration = Duration::from_secs(10);
 /// How long no ruler may run before that is a problem. It takes a few seconds to start, or to find a new leader.
@@ -34,6 +40,9 @@ pub(super) struct Verdict {
     has_warned_of_catch_up: bool,
     writes: ProblemHandle,
     quorum: ProblemHandle,
+    unreachable: ProblemHandle,
+    /// Since when this process has not reached all quorums.
+    lacking_since: Option<Instant>,
     archive: ProblemHandle,
     series: ProblemHandle,
     rulers: ProblemHandle,
@@ -52,6 +61,8 @@ impl Verdict {
             has_warned_of_catch_up: false,
             writes: handle(ProblemKind::WritesRefused),
             quorum: handle(ProblemKind::QuorumLost).with_grace(QUORUM_GRACE),
+            unreachable: handle(ProblemKind::QuorumUnreachable),
+            lacking_since: None,
             archive: handle(ProblemKind::ArchiveFailing),
             series: handle(ProblemKind::SeriesRefused),
             rulers: handle(ProblemKind::RulesUnevaluated).with_grace(RULER_GRACE),
@@ -61,8 +72,8 @@ impl Verdict {
         }
     }
 
-    /// Takes a view of the cluster.
-    pub(super) fn note_cluster(&mut self, overview: &Overview) {
+    /// Takes a view of the cluster, and whether another node confirms all quorums.
+    pub(super) fn note_cluster(&mut self, overview: &Overview, is_confirmed: bool) {
         let refused = overview.partitions.iter().filter(|it| it.writes_refused_by.is_some());
         let refused: Vec<u32> = refused.map(|partition| partition.partition).collect();
         self.writes.report_in(refused_writes(overview, &refused), partition_ids(&refused));
@@ -80,7 +91,28 @@ impl Verdict {
             Some(format!("no quorum for {partitions}, so writes and queries fail; {remedy}"))
         };
         let concerned: &[u32] = if overview.lacks_meta_quorum { &[] } else { &lacking };
-        self.quorum.report_in(lost, partition_ids(concerned));
+        self.lacking_since = lost.as_ref().map(|_| self.lacking_since.unwrap_or_else(Instant::now));
+        let may_exist = has_silent_leaders(overview) && !self.has_lacked_for(SILENT_LEADER_GRACE);
+        let is_unreachable = (is_confirmed || may_exist) && self.has_lacked_for(QUORUM_GRACE);
+        let unreachable = is_unreachable.then(|| {
+            let group =
+                if lacking.is_empty() { "the meta group".to_owned() } else { partitions(&lacking) };
+            format!(
+                "cannot reach the leader of {group}, although a quorum is running; check the network"
+            )
+        });
+        self.unreachable.report_in(unreachable, partition_ids(concerned));
+        self.quorum.report_in(lost.filter(|_| !is_unreachable), partition_ids(concerned));
+    }
+
+    /// Why this node cannot serve although another one can, if that has lasted.
+    pub(super) fn cut_off(&self) -> Option<String> {
+        self.unreachable.message().filter(|_| self.has_lacked_for(CUT_OFF_GRACE))
+    }
+
+    /// Whether a quorum has been out of reach for at least `length`.
+    pub(super) fn has_lacked_for(&self, length: Duration) -> bool {
+        self.lacking_since.is_some_and(|since| since.elapsed() >= length)
     }
 
     /// What the process waits for, unless its own partitions have had a quorum. While no partition has, it waits for any.
@@ -122,7 +154,8 @@ impl Verdict {
         self.reported.extend(overview.problems.iter().cloned());
         self.reported.sort_by(|a, b| (&a.kind, &a.process).cmp(&(&b.kind, &b.process)));
         self.reported.dedup_by(|a, b| a.kind == b.kind && a.process == b.process);
-        let judged_here = [ProblemKind::WritesRefused, ProblemKind::QuorumLost];
+        let judged_here =
+            [ProblemKind::WritesRefused, ProblemKind::QuorumLost, ProblemKind::QuorumUnreachable];
         let kinds = ProblemKind::ALL.iter().filter(|kind| !judged_here.contains(kind));
         let reported = kinds.filter_map(|kind| {
             let problem = self.reported.iter().find(|problem| problem.is(*kind))?;
@@ -144,6 +177,7 @@ impl Verdict {
     pub(super) fn note_forgotten(&mut self) {
         self.writes.clear();
         self.quorum.clear();
+        self.unreachable.clear();
         self.series.clear();
         self.rulers.clear();
     }
@@ -184,12 +218,28 @@ impl Verdict {
 
     /// Whether a quorum is missing, however briefly.
     pub(super) fn lacks_quorum(&self) -> bool {
-        self.quorum.has_cause()
+        self.quorum.has_cause() || self.unreachable.has_cause()
     }
 }
 
 fn partition_ids(ids: &[u32]) -> Vec<PartitionId> {
     ids.iter().copied().map(PartitionId).collect()
+}
+
+/// Whether each quorum that is missing would exist if a silent node led it.
+fn has_silent_leaders(overview: &Overview) -> bool {
+    let silent = overview.nodes.iter().filter(|node| !node.answers);
+    let silent_voters = silent.filter(|it| overview.meta_voters.contains(&it.node)).count();
+    let may_be_led = |partition: &PartitionOverview| {
+        let has_silent = partition.replicas.iter().any(|it| it.state == ReplicaState::Silent);
+        has_silent
+            && !partition.is_half_silent()
+            && !partition.is_leader_isolated
+            && !partition.is_fenced()
+    };
+    let may_lead_meta = silent_voters > 0 && 2 * silent_voters < overview.meta_voters.len();
+    (!overview.lacks_meta_quorum || may_lead_meta)
+        && overview.partitions.iter().filter(|it| it.lacks_quorum()).all(may_be_led)
 }
 
 /// The partitions that should serve, and have no quorum.
@@ -227,206 +277,4 @@ fn refused_writes(overview: &Overview, ids: &[u32]) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::status::overview::tests::moving;
-
-    /// Two partitions, of which these have no quorum. Node 4 is silent.
-    fn without(partitions: &[usize]) -> Overview {
-        let mut overview = moving();
-        partitions.iter().for_each(|at| overview.partitions[*at].is_leader_isolated = true);
-        overview
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_problem_of_another_node_lasts_until_that_node_says_that_it_is_over() {
-        let problems = Problems::default();
-        let (mut verdict, mut overview) = (Verdict::new(problems.clone()), moving());
-        let kind = ProblemKind::RetentionStuck;
-        let (process, message) = (ProblemOverview::node_name(4), "refused".to_owned());
-        overview.problems =
-            vec![ProblemOverview { process, kind: kind.name().to_owned(), message }];
-        verdict.note_cluster(&overview);
-        overview.problems.clear();
-        verdict.note_cluster(&overview);
-        assert_eq!(problems.of_cluster()[&kind], "node 4: refused");
-        assert!(!problems.has(kind));
-        overview.nodes.iter_mut().for_each(|node| node.answers = true);
-        verdict.note_cluster(&overview);
-        assert!(problems.of_cluster().is_empty());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn refused_series_are_a_problem_until_none_was_refused_for_a_while() {
-        let problems = Problems::default();
-        let mut verdict = Verdict::new(problems.clone());
-        problems.refused_series().note("a", "the limit".to_owned());
-        verdict.note_cluster(&moving());
-        assert!(problems.current()[&ProblemKind::SeriesRefused].contains("tenant a: the limit;"));
-        tokio::time::advance(Duration::from_secs(150)).await;
-        verdict.note_cluster(&moving());
-        assert_eq!(problems.current().len(), 0);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_cluster_is_a_copy_from_the_refusal_of_its_leases_until_it_holds_them() {
-        let problems = Problems::default();
-        let mut verdict = Verdict::new(problems.clone());
-        for (leases, lacking, expected) in [
-            (LeaseState::Undecided, &[][..], false),
-            (LeaseState::Refused, &[0], false),
-            (LeaseState::Refused, &[], true),
-            (LeaseState::Undecided, &[], true),
-            (LeaseState::Held, &[], false),
-        ] {
-            verdict.note_leases(leases, &without(lacking));
-            assert_eq!(problems.has(ProblemKind::ClusterCopied), expected);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_copy_notifies_while_all_originals_are_down() {
-        let problems = Problems::default();
-        let (mut verdict, mut overview) = (Verdict::new(problems.clone()), without(&[]));
-        for (restored_nodes, is_muted) in [(vec![], true), (vec![1, 2], false), (vec![1], true)] {
-            let archive = overview.archive.get_or_insert_default();
-            (archive.copied_nodes, archive.restored_nodes) = (vec![1, 2], restored_nodes);
-            verdict.note_leases(LeaseState::Refused, &overview);
-            assert_eq!(problems.has(ProblemKind::ClusterCopied), is_muted);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_process_waits_until_its_own_partitions_have_had_a_quorum() {
-        let mut verdict = Verdict::new(Problems::default());
-        let mut awaited = |lacking: &[usize], own: &[u32]| {
-            let overview = without(lacking);
-            verdict.note_cluster(&overview);
-            verdict.awaited_quorum(&overview, |it| own.contains(&it.partition))
-        };
-        let text = "waiting for a quorum for partitions 0, 1; start or reconnect node 4 at n4:9095";
-        assert!(awaited(&[0, 1], &[]).unwrap().starts_with(text));
-        assert_eq!(awaited(&[1], &[]), None);
-        assert_eq!(awaited(&[1], &[0]), None);
-        assert!(awaited(&[1], &[0, 1]).unwrap().contains("for partition 1;"));
-        assert_eq!(awaited(&[0], &[0, 1]), None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_wait_for_replicas_to_catch_up_is_bounded() {
-        for state in [ReplicaState::Lags, ReplicaState::Silent] {
-            let (mut verdict, mut overview) = (Verdict::new(Problems::default()), moving());
-            overview.partitions[1].replicas[1].state = state;
-            for is_waiting in [true, true, false] {
-                assert_eq!(verdict.awaited_catch_up(&overview, 1).is_some(), is_waiting);
-                assert_eq!(verdict.has_warned_of_catch_up, !is_waiting);
-                tokio::time::advance(CATCH_UP_TIMEOUT / 2).await;
-            }
-        }
-    }
-
-    #[test]
-    fn a_node_waits_for_its_own_replicas_that_can_catch_up() {
-        let mut overview = moving();
-        assert_eq!(catching_up(&overview, 1), None);
-        overview.partitions[1].replicas[1].state = ReplicaState::Lags;
-        assert!(catching_up(&overview, 1).unwrap().contains("of partition 1 to catch up"));
-        assert_eq!(catching_up(&overview, 2), None);
-        let obstacles: [fn(&mut Overview); 4] = [
-            |it| it.partitions[1].is_leader_isolated = true,
-            |it| it.partitions[1].replicas[1].is_straggler = true,
-            |it| it.partitions[1].replicas[1].has_reverted = true,
-            |it| it.nodes[0].shortage = Some("the disk is full".to_owned()),
-        ];
-        for obstacle in obstacles {
-            let mut hindered = overview.clone();
-            obstacle(&mut hindered);
-            assert_eq!(catching_up(&hindered, 1), None);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_archive_that_is_gone_is_a_problem_at_once() {
-        let problems = Problems::default();
-        let mut verdict = Verdict::new(problems.clone());
-        let (kind, id) = (model::FailureKind::Unavailable, FailureCause::ArchiveAway.id());
-        verdict.note_archive(Some(Failure::new(kind, id, "it does not respond")), None);
-        assert!(!problems.has(ProblemKind::ArchiveFailing));
-        let gone = archive::store::Error::Gone { archive: "memory:".to_owned() };
-        verdict.note_archive(Some(gone.into()), None);
-        assert!(problems.has(ProblemKind::ArchiveFailing));
-    }
-
-    #[test]
-    fn a_quorum_on_replaced_disks_needs_a_recovery() {
-        let mut overview = without(&[0]);
-        overview.nodes.iter_mut().for_each(|node| node.answers = true);
-        let replicas = &mut overview.partitions[0].replicas;
-        replicas.truncate(1);
-        replicas[0].state = ReplicaState::Leads;
-        let mut replaced = replicas[0].clone();
-        (replaced.node, replaced.state) = (8, ReplicaState::Silent);
-        assert!(overview.outage_advice().contains("check the network"));
-        overview.partitions[0].replicas.extend([replaced.clone(), replaced]);
-        let advice = overview.outage_advice();
-        assert!(advice.starts_with("the quorum was on disks that were replaced"), "{advice}");
-        assert!(advice.ends_with("run `varve cluster remove 8`"), "{advice}");
-    }
-
-    #[test]
-    fn only_a_lost_meta_group_needs_an_offline_recovery() {
-        let mut overview = Overview { meta_voters: vec![1, 3, 4], ..without(&[0]) };
-        let remove = "start or reconnect node 4 at n4:9095; if it is permanently lost, run `varve cluster remove 4`";
-        assert_eq!(overview.outage_advice(), remove);
-        overview.lacks_meta_quorum = true;
-        assert_eq!(overview.outage_advice(), remove, "the other voters elect a leader");
-        overview.nodes[2].answers = false;
-        let advice = overview.outage_advice();
-        assert!(advice.starts_with("start or reconnect node 3 at n3:9095, node 4"), "{advice}");
-        assert!(advice.contains("recover` with the --storage.path of node 2,"), "{advice}");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_election_is_no_problem_and_a_lasting_loss_of_quorum_is() {
-        let problems = Problems::default();
-        let mut verdict = Verdict::new(problems.clone());
-        for (lacking, expected) in
-            [(&[0][..], false), (&[], false), (&[0], false), (&[0], true), (&[], false)]
-        {
-            verdict.note_cluster(&without(lacking));
-            assert_eq!(problems.current().contains_key(&ProblemKind::QuorumLost), expected);
-            tokio::time::advance(QUORUM_GRACE).await;
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn rulers_are_missed_only_with_a_quorum() {
-        let problems = Problems::default();
-        let mut verdict = Verdict::new(problems.clone());
-        for (lacking, expected) in [(&[0][..], false), (&[], true)] {
-            verdict.note_cluster(&without(lacking));
-            verdict.note_rulers(true);
-            tokio::time::advance(RULER_GRACE).await;
-            verdict.note_rulers(true);
-            assert_eq!(problems.current().contains_key(&ProblemKind::RulesUnevaluated), expected);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn refused_writes_stay_a_problem_until_a_node_says_otherwise() {
-        let problems = Problems::default();
-        let mut verdict = Verdict::new(problems.clone());
-        let mut overview = moving();
-        overview.nodes[1].shortage = Some("the disk is full".to_owned());
-        verdict.note_cluster(&overview);
-        assert!(problems.current().is_empty(), "the other nodes accept the writes");
-        overview.partitions[1].writes_refused_by = Some(2);
-        verdict.note_cluster(&overview);
-        verdict.note_silence("no answer");
-        let text = "writes to partition 1 are rejected: on node 2, the disk is full";
-        assert_eq!(problems.current()[&ProblemKind::WritesRefused], text);
-        assert_eq!(problems.partitions(ProblemKind::WritesRefused), Some(vec![PartitionId(1)]));
-        verdict.note_cluster(&moving());
-        assert!(problems.current().is_empty());
-    }
-}
+mod tests;

@@ -14,6 +14,7 @@ use proto::meta::{Enrolled, ExecuteAnswer, ExecuteRequest};
 use tokio::time::Instant;
 
 use super::{Meta, MetaCommand, MetaReply};
+use crate::fitness::Fitness;
 use crate::meta::clock::OwnClock;
 use crate::meta::table::{Duty, Table};
 
@@ -38,6 +39,8 @@ pub(crate) struct MetaAccess {
     pub(crate) transport: Transport,
     /// What this node tells others about the time.
     pub(crate) clock: OwnClock,
+    /// Which nodes are sick, and which links are broken.
+    pub(crate) fitness: Fitness,
 }
 
 /// Why it is unknown whether a command took effect.

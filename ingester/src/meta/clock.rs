@@ -6,7 +6,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use cluster::clock::{ClockReading, ClockVerdict};
 use model::{Clock, TimestampMs};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// By how much a clock may differ from most others. What a leader takes for the future begins after ten minutes.
 const DIFFERENCE_MS_MAX: u64 = 30_000;
@@ -16,17 +19,58 @@ const DIFFERENCE_MS_MAX: u64 = 30_000;
 pub(crate) struct OwnClock {
     clock: Arc<dyn Clock>,
     ahead_ms: Arc<AtomicI64>,
+    agreed: Arc<Mutex<Agreed>>,
+}
+
+/// The time of most nodes.
+#[derive(Debug, Clone, Copy, Default)]
+enum Agreed {
+    #[default]
+    Unknown,
+    /// There is no other clock.
+    Alone,
+    /// As of the last comparison. Setting this node's clock does not change it.
+    At(ClockReading),
 }
 
 impl OwnClock {
     /// Nothing is known to contradict `clock`.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, ahead_ms: Arc::default() }
+        Self { clock, ahead_ms: Arc::default(), agreed: Arc::default() }
     }
 
     /// What it shows.
     pub(crate) fn now_ms(&self) -> TimestampMs {
         self.clock.now_ms()
+    }
+
+    /// The present, on this clock and on the monotonic one.
+    pub(crate) fn read(&self) -> ClockReading {
+        ClockReading::of(&*self.clock)
+    }
+
+    /// The present by the time of most nodes if this clock is wrong, and otherwise by this clock.
+    pub(crate) fn read_agreed(&self) -> ClockReading {
+        let now = self.read();
+        let Agreed::At(agreed) = *self.agreed.lock() else { return now };
+        let ms = agreed.ms_at(now.instant);
+        if is_wrong(now.ms.saturating_sub(ms)) { ClockReading { ms, ..now } } else { now }
+    }
+
+    /// The verdict on the clock of a process that shows `clock_ms` now.
+    pub(crate) fn verdict(&self, clock_ms: TimestampMs) -> ClockVerdict {
+        let agreed_ms = match *self.agreed.lock() {
+            Agreed::Unknown => return ClockVerdict::Unknown,
+            Agreed::Alone => return ClockVerdict::Right,
+            Agreed::At(agreed) => agreed.ms_at(Instant::now()),
+        };
+        let ahead_ms = clock_ms.saturating_sub(agreed_ms);
+        if is_wrong(ahead_ms) { ClockVerdict::Wrong } else { ClockVerdict::Right }
+    }
+
+    /// Notes that no other process uses this node, so that there is nothing to compare.
+    pub(crate) fn stand_alone(&self) {
+        *self.agreed.lock() = Agreed::Alone;
     }
 
     /// What most others show, as far as that is known.
@@ -39,11 +83,19 @@ impl OwnClock {
         self.ahead_ms.load(Ordering::Relaxed)
     }
 
-    /// Takes note of how far it is ahead of each of some others. As long as these do not settle it, what was known
-    /// before holds.
-    pub(crate) fn compare(&self, ahead_of_ms: Vec<i64>) {
-        if let Some(ahead_ms) = judge(ahead_of_ms) {
+    /// Notes how far this clock is ahead of each node that was asked, in a comparison that has `begun` then. The previous
+    /// result stays if the clock was set meanwhile, or if missing answers prevent a majority.
+    pub(crate) fn compare(&self, ahead_of_ms: &[Option<i64>], begun: ClockReading) {
+        let now = self.read();
+        if now.was_set_since(begun) {
+            return;
+        }
+        if let Some(ahead_ms) = judge(ahead_of_ms.iter().copied().flatten().collect()) {
             self.ahead_ms.store(ahead_ms, Ordering::Relaxed);
+            let ms = now.ms.saturating_sub(ahead_ms);
+            *self.agreed.lock() = Agreed::At(ClockReading { ms, ..now });
+        } else if !ahead_of_ms.contains(&None) {
+            *self.agreed.lock() = Agreed::Unknown;
         }
     }
 }
@@ -71,7 +123,37 @@ fn judge(mut ahead_of_ms: Vec<i64>) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use cluster::clock::ClockVerdict::{Right, Unknown, Wrong};
+    use model::clock::ManualClock;
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn other_clocks_are_judged_by_the_time_of_most_nodes_even_if_this_one_is_set() {
+        const WEEK_MS: i64 = 7 * 86_400_000;
+        let wall = Arc::new(ManualClock::new(0));
+        let clock = OwnClock::new(Arc::<ManualClock>::clone(&wall));
+        let verdicts = || [0, WEEK_MS].map(|clock_ms| clock.verdict(clock_ms));
+        assert_eq!(verdicts(), [Unknown, Unknown]);
+        let begun = clock.read();
+        clock.compare(&[Some(0); 2], begun);
+        wall.set(WEEK_MS);
+        assert_eq!(verdicts(), [Right, Wrong]);
+        assert_eq!(clock.read_agreed().ms, 0);
+        clock.compare(&[Some(0); 2], begun);
+        assert_eq!(verdicts(), [Right, Wrong], "the others have answered before the step");
+        for (ahead_of_ms, expected) in [
+            (&[Some(WEEK_MS); 2][..], [Right, Wrong]),
+            (&[Some(WEEK_MS), None], [Right, Wrong]),
+            (&[Some(WEEK_MS)], [Unknown, Unknown]),
+            (&[Some(0); 2], [Wrong, Right]),
+        ] {
+            clock.compare(ahead_of_ms, clock.read());
+            assert_eq!(verdicts(), expected, "{ahead_of_ms:?}");
+        }
+        clock.stand_alone();
+        assert_eq!(verdicts(), [Right, Right]);
+    }
 
     #[test]
     fn a_clock_is_wrong_when_most_others_say_so() {

@@ -2,6 +2,7 @@
 //! ingester and a gateway as `node` has them.
 
 mod retention;
+mod web;
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use archive::store::ArchiveStore;
 use chassis::network::Network;
-use chassis::server::{self, Server};
+use chassis::server::Server;
 use chassis::{Context, Readiness};
 use cluster_archive::ProcessArchive;
 use consensus::Storage;
@@ -213,6 +214,18 @@ impl Site {
         Arc::new(Self { config, network: Arc::new(meter), checks_health: true, ..site })
     }
 
+    /// As [`Site::new`], with a health check, on `network`, and with the default `replace_after`.
+    pub(super) fn checked(
+        at: usize,
+        shape: Shape,
+        seed: u64,
+        network: Arc<dyn Network>,
+    ) -> Arc<Self> {
+        let mut site = Arc::into_inner(Self::new(at, shape, seed, None)).expect("it is not shared");
+        site.config.cluster.replace_after = ClusterConfig::default().replace_after;
+        Arc::new(Self { network, checks_health: true, ..site })
+    }
+
     /// As [`Site::new`], with a health check, `--limits.series-max`, and `free_bytes` of memory for series.
     pub(super) fn limited(
         at: usize,
@@ -252,7 +265,7 @@ impl Site {
         let storage = Storage::simulated_with_stalls(log, state, &context.tasks, sync_time, stalls);
         let measure = Box::new(Volume(Arc::clone(&self.is_full), self.memory_bytes));
         let readiness = Readiness::new();
-        let server = Server::bind(&web(), &context, &readiness).await?;
+        let server = Server::bind(&web::config(), &context, &readiness).await?;
         let config = self.load_config();
         let started =
             Ingester::start_on(storage, None, config, &context, measure, readiness.clone());
@@ -445,23 +458,6 @@ pub(super) fn peers(count: usize) -> Vec<String> {
 /// Where the first `count` nodes take remote write.
 pub(super) fn gateways(count: usize) -> Vec<String> {
     (1..=count).map(|node| format!("node-{node}:{WEB_PORT}")).collect()
-}
-
-/// How a node serves HTTP.
-fn web() -> server::Config {
-    server::Config {
-        web_enable_admin_api: false,
-        web_listen_address: ([0, 0, 0, 0], WEB_PORT).into(),
-        web_config_file: None,
-        web_logins_file: None,
-        web_max_connections: 512,
-        web_read_timeout: Duration::from_secs(300),
-        web_cors_origin: ".*".parse().unwrap(),
-        web_external_url: None,
-        web_route_prefix: None,
-        web_enable_lifecycle: false,
-        web_enable_pprof: false,
-    }
 }
 
 /// Where node `at` (from 0) is to be reached.

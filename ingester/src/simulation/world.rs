@@ -17,6 +17,7 @@ mod recovery;
 mod retention;
 mod ruled;
 mod scenarios;
+mod sick;
 mod silent;
 mod slow;
 mod whole;

@@ -122,6 +122,7 @@ impl NodeHealth {
                 .lock()
                 .is_none_or(|it| it <= Instant::now()),
             is_archive_idle: self.archive.is_archive_idle.load(Ordering::Relaxed),
+            link_faults: meta.fitness.report(),
             refused_tenants: self.problems.refused_series().own_tenants(),
         }
     }
@@ -140,6 +141,10 @@ impl NodeHealth {
         let Some((known, caller)) = caller.as_ref().and_then(known).zip(caller) else {
             return self.report(meta);
         };
+        // A node that has moved is still probed at its old address.
+        if caller.address == known.address {
+            meta.fitness.note_call(known.id);
+        }
         let has_forgotten_caller = known.duty == Duty::Gone;
         let is_caller_lost = meta.group.machine().with_table(|table| table.is_lost(known.id));
         if has_forgotten_caller {
@@ -238,6 +243,6 @@ async fn answers_on(channel: Channel, node: u64, meta: &MetaAccess) -> bool {
 /// What the node at the other end of `channel` says of itself; `None` if that takes longer than `timeout`.
 pub(crate) async fn hello(channel: Channel, timeout: Duration) -> Option<HelloAnswer> {
     let mut client = MetaClient::new(channel);
-    let answer = tokio::time::timeout(timeout, client.hello(HelloRequest {})).await;
+    let answer = tokio::time::timeout(timeout, client.hello(HelloRequest::default())).await;
     answer.ok()?.ok().map(tonic::Response::into_inner)
 }

@@ -96,7 +96,7 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
     let archive = ArchiveOverview::new(&table.archive, reports, level::NOTICES);
     let mut problems = ProblemOverview::all(reports);
     problems.extend(nodes.iter().filter_map(|node| too_old(node, table.level)));
-    Overview {
+    let overview = Overview {
         cluster,
         node,
         level,
@@ -114,7 +114,8 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
         forgotten_voters: Vec::new(),
         refused_tenants: health::refused_tenants(reports),
         problems,
-    }
+    };
+    overview.without_false_outages()
 }
 
 /// An older version starts on a node that has not stored the cluster's `level` yet.

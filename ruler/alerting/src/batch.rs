@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::posted_alert::PostedAlert;
 use crate::route::RouteTimings;
 
+/// A margin for the ordinary differences between the clocks of rulers.
+pub(crate) const SKEW_MS: i64 = 5_000;
+
 /// A group from its first alert until none is left. It is recorded as JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,6 +29,13 @@ impl Batch {
         let is_late = first.starts_at_ms.saturating_add(timings.group_wait_ms) < now_ms;
         let wait_ms = if is_late { 0 } else { timings.group_wait_ms };
         Self { first_flush_ms: now_ms.saturating_add(wait_ms) }
+    }
+
+    /// Whether the first flush is further ahead than any wait, because it was planned by a clock that was ahead.
+    #[must_use]
+    pub fn is_too_far_ahead(&self, timings: &RouteTimings, now_ms: TimestampMs) -> bool {
+        let wait_ms = timings.group_wait_ms.max(timings.group_interval_ms);
+        self.first_flush_ms.saturating_sub(now_ms) > wait_ms.saturating_add(SKEW_MS)
     }
 
     /// When it is flushed next, after a flush at `last_ms`; `None` stands for a group that has not been flushed.

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use model::TimestampMs;
 use serde::{Deserialize, Serialize};
 
+use crate::batch::SKEW_MS;
 use crate::config::RETENTION_MS;
 use crate::notification::NotificationReason;
 use crate::posted_alert::{Fingerprint, PostedAlert};
@@ -69,7 +70,11 @@ impl NotificationLogEntry {
     }
 
     fn is_due_again(&self, terms: &NoticeTerms, now_ms: TimestampMs) -> bool {
-        self.at_ms.saturating_add(terms.timings.repeat_interval_ms) <= now_ms
+        let RouteTimings { repeat_interval_ms, group_interval_ms, .. } = terms.timings;
+        // A notice of a clock that was far ahead must not postpone all repetitions until its time.
+        let ahead_ms_max = repeat_interval_ms.max(group_interval_ms).saturating_add(2 * SKEW_MS);
+        self.at_ms.saturating_add(repeat_interval_ms) <= now_ms
+            || self.at_ms.saturating_sub(now_ms) > ahead_ms_max
     }
 }
 

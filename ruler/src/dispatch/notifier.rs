@@ -72,7 +72,11 @@ impl Notifier {
 
     /// Whether nobody else can own the tenant.
     pub(super) fn may_tell(&self) -> bool {
-        self.fence.is_some() && self.lease.is_fresh()
+        // In this order: the reply that renews a lease may take the tenant away.
+        self.lease.is_fresh()
+            && self.fence.as_ref().is_some_and(|fence| {
+                self.lease.units().borrow().get(&fence.unit) == Some(&fence.term)
+            })
     }
 
     /// Sends all messages of a flush, each in a task of its own: none waits for another receiver, nor until a long text is

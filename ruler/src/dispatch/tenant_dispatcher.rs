@@ -19,7 +19,8 @@ use alerting::batch::Batch;
 use bytes::Bytes;
 use chassis::jitter;
 use chassis::problems::ProblemKind;
-use cluster::records::RecordWriteError;
+use cluster::clock::ClockVerdict;
+use cluster::records::{Condition, RecordWriteError};
 use futures::future::{BoxFuture, try_join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -70,6 +71,8 @@ pub(super) struct TenantDispatcher {
     retry_at: Instant,
     /// The groups that it takes over are not flushed before this time. New groups do not wait.
     resumes_ms: TimestampMs,
+    /// The time of the last look at the groups.
+    followed_ms: TimestampMs,
     /// What has to be written about groups; `None` for those that have ended.
     pending: BTreeMap<Arc<str>, Option<Bytes>>,
 }
@@ -101,6 +104,7 @@ impl TenantDispatcher {
             unsure_since: None,
             retry_at: Instant::now(),
             resumes_ms: if waits { now_ms + HAND_BACK_MS } else { 0 },
+            followed_ms: now_ms,
             pending: BTreeMap::new(),
         }
     }
@@ -137,12 +141,22 @@ impl TenantDispatcher {
                 () = tokio::time::sleep(pause) => self.begin_flushes(&mut flushes).await,
                 Some(()) = cleaning.next() => {}
                 _ = clean.tick(), if is_owner && cleaning.is_empty() && self.unsure_since.is_none() => {
-                    let outage = self.notifier.outages.as_deref().map(|it| it.last(&tenant.id));
-                    let over = tenant.alerts.read().over(&self.timers.keys(), outage, self.notifier.now_ms());
-                    cleaning.push(tidy_records(self.notifier.clone(), over).boxed());
+                    cleaning.push(tidy_records(self.notifier.clone(), self.expired()).boxed());
                 }
             }
         }
+    }
+
+    /// The records to delete. There are none unless the cluster has confirmed the clock.
+    fn expired(&self) -> Vec<Condition> {
+        let Notifier { lease, outages, tenant, .. } = &self.notifier;
+        // Read before the lease is checked, which notices a step of the clock.
+        let now_ms = self.notifier.now_ms();
+        if !lease.is_fresh() || lease.clock() != ClockVerdict::Right {
+            return Vec::new();
+        }
+        let outage = outages.as_deref().map(|it| it.last(&tenant.id));
+        tenant.alerts.read().over(&self.timers.keys(), outage, now_ms)
     }
 
     /// How long nothing is due.
@@ -152,9 +166,14 @@ impl TenantDispatcher {
         left.max(self.retry_at.saturating_duration_since(Instant::now())).min(SLEEP_MAX)
     }
 
-    /// Begins with groups that are new. Looks at all if the configuration is another one, and says so.
+    /// Begins with groups that are new. Plans all groups again if the configuration has changed or the clock was set back,
+    /// and returns whether it has.
     fn follow_groups(&mut self) -> bool {
         let now_ms = self.notifier.now_ms();
+        if now_ms < std::mem::replace(&mut self.followed_ms, now_ms) - CLOCK_SKEW_MS {
+            self.routing = None;
+            self.resumes_ms = 0;
+        }
         let mut alerts = self.notifier.tenant.alerts.write();
         let touched = alerts.take_touched();
         let is_same = |known: &Arc<Routing>| Arc::ptr_eq(known, &alerts.routing);
@@ -189,6 +208,11 @@ impl TenantDispatcher {
         let timings = route.timings;
         let is_done = undone.is_some_and(|undone| !undone.contains(&key));
         let (batch, due_ms) = match alerts.batches.get(&key) {
+            Some(batch) if batch.is_too_far_ahead(&timings, now_ms) => {
+                let batch = Batch { first_flush_ms: now_ms };
+                self.pending.insert(Arc::clone(&key), Some(pack(&batch)));
+                (batch, now_ms)
+            }
             Some(batch) if is_done => (*batch, batch.next_flush_ms(Some(now_ms), &timings)),
             Some(batch) => {
                 let last_ms = batch.last_flush_ms(&timings, now_ms);

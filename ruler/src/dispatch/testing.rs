@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use chassis::Context;
 use cluster::records::{MemoryRecords, RecordWrite, Records};
 use cluster::{Topology, TopologyWatch};
+use model::clock::ManualClock;
 use model::{Clock, TenantId, TimestampMs};
 use parking_lot::{Condvar, Mutex};
 use serde_json::json;
@@ -47,7 +48,19 @@ pub(crate) struct Site {
     pub(crate) records: MemoryRecords,
     pub(crate) receivers: Arc<Receivers>,
     pub(crate) clock: TestClock,
+    /// How far the ruler's own clock is ahead of `clock`.
+    pub(crate) ahead: Arc<ManualClock>,
     flaws: Vec<Flaw>,
+}
+
+/// The sum of the right time and an offset.
+#[derive(Debug)]
+struct SkewedClock(TestClock, Arc<ManualClock>);
+
+impl Clock for SkewedClock {
+    fn now_ms(&self) -> TimestampMs {
+        self.0.now_ms() + self.1.now_ms()
+    }
 }
 
 /// What receivers were told, and when they do not listen.
@@ -115,15 +128,17 @@ impl Site {
         let is_in_line = flaws.contains(&Flaw::OneAtATime);
         let services = Receiving { receivers: Arc::clone(&receivers), clock, is_in_line };
         let flawed = FlawedRecords::new(&records, flaws);
-        let (context, stored) =
-            (Context::new(Arc::new(clock)), Arc::<FlawedRecords>::clone(&flawed));
-        let store = AlertStore::new(Arc::default(), stored, Arc::new(clock), Arc::new(services));
+        let ahead = Arc::new(ManualClock::new(0));
+        let context = Context::new(Arc::new(SkewedClock(clock, Arc::clone(&ahead))));
+        let stored = Arc::<FlawedRecords>::clone(&flawed);
+        let store =
+            AlertStore::new(Arc::default(), stored, Arc::clone(&context.clock), Arc::new(services));
         let settings = watch::channel(Arc::new(settings_of("groups: []", 0))).1;
         let cluster =
             ClusterView { lease: flawed, topology: TopologyWatch::new(Topology::default()) };
         let dispatcher =
             Dispatcher::start(store, &context, "ruler:9009".into(), cluster, settings, None);
-        Self { dispatcher, records, receivers, clock, flaws: flaws.to_vec() }
+        Self { dispatcher, records, receivers, clock, ahead, flaws: flaws.to_vec() }
     }
 
     /// Ends the process as a crash would.

@@ -1,5 +1,6 @@
 //! Which notifications are sent and when, in the cases that Alertmanager's own acceptance tests have, to the tenth of a second.
 
+mod clocks;
 mod faults;
 mod outages;
 

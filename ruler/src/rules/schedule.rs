@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chassis::problems::{ProblemHandle, ProblemKind};
 use futures::future::select;
 use model::labels::METRIC_NAME;
 use model::{Labels, TimestampMs};
@@ -32,6 +33,9 @@ const LOST_KEPT_MS: i64 = 5_000;
 /// How many intervals after a group has gone its series end. A group that was only renamed goes on with them by then.
 const END_INTERVALS: u32 = 2;
 
+/// How long a group may skip evaluations before that is a problem. A failover makes single evaluations slow.
+const SKIPPING_GRACE: Duration = Duration::from_secs(60);
+
 /// Has groups evaluated when it is time.
 #[derive(Debug)]
 pub(crate) struct Schedule {
@@ -42,6 +46,7 @@ pub(crate) struct Schedule {
     running: watch::Sender<usize>,
     /// Told when one has ended whose group is due again.
     is_late: Notify,
+    skipping: ProblemHandle,
 }
 
 /// A group of this process.
@@ -52,19 +57,32 @@ struct Scheduled {
     group: Arc<HeldGroup>,
     /// When it is evaluated next.
     next_ms: TimestampMs,
-    is_running: bool,
+    /// When the evaluation began that is running.
+    running_since: Option<Instant>,
+    /// How long the last evaluation took.
+    last_duration: Duration,
     /// Since when it is no longer this process'.
     lost_ms: Option<TimestampMs>,
 }
 
+impl Scheduled {
+    /// Whether its current or last evaluation has taken so long that a whole interval has none.
+    fn is_skipping(&self) -> bool {
+        let running = self.running_since.map_or(Duration::ZERO, |since| since.elapsed());
+        self.lost_ms.is_none() && running.max(self.last_duration) >= 2 * self.group.interval
+    }
+}
+
 impl Schedule {
     pub(crate) fn new(runner: &Arc<RuleRunner>, book: &RuleBook) -> Arc<Self> {
+        let skipping = runner.context.problems.handle(ProblemKind::EvaluationsSkipped);
         Arc::new(Self {
             runner: Arc::clone(runner),
             book: book.clone(),
             groups: Mutex::default(),
             running: watch::Sender::new(0),
             is_late: Notify::new(),
+            skipping: skipping.with_grace(SKIPPING_GRACE).logged(),
         })
     }
 
@@ -90,6 +108,7 @@ impl Schedule {
                 }
                 adopted = Some(Instant::now());
                 self.resend_overdue();
+                self.report_skipping();
             }
             let wait = self.begin_due();
             tokio::select! {
@@ -109,6 +128,16 @@ impl Schedule {
         if self.runner.alertmanagers.has_any() {
             self.owned().iter().for_each(|(_, owned)| owned.resend_if_overdue(&self.runner));
         }
+    }
+
+    /// Without a lease nothing is evaluated, which other problems explain. The message names no group, because all tenants
+    /// can read it.
+    fn report_skipping(&self) {
+        let is_skipping = self.groups.lock().values().any(Scheduled::is_skipping);
+        let message = "rule evaluations are skipped, because a group takes more than twice its interval; see \
+                       evaluationTime in /api/v1/rules, and simplify the rules, raise the interval or add CPU";
+        let is_problem = is_skipping && self.runner.lease.is_fresh();
+        self.skipping.report(is_problem.then(|| message.to_owned()));
     }
 
     /// Completes when no evaluation runs.
@@ -137,7 +166,14 @@ impl Schedule {
                 debug!(group = %group.id, term, "this node evaluates the group");
                 let owned = Arc::new(OwnedGroup::new(group, *term));
                 let group = Arc::clone(group);
-                Scheduled { owned, group, next_ms, is_running: false, lost_ms: None }
+                Scheduled {
+                    owned,
+                    group,
+                    next_ms,
+                    running_since: None,
+                    last_duration: Duration::ZERO,
+                    lost_ms: None,
+                }
             });
             if scheduled.group.interval != group.interval {
                 scheduled.next_ms = next_ms;
@@ -153,7 +189,7 @@ impl Schedule {
         let now_ms = self.runner.now_ms();
         let is_fresh = self.runner.lease.is_fresh();
         let (mut groups, mut wait) = (self.groups.lock(), LOOK_AGAIN);
-        let idle = |it: &Scheduled| !it.is_running && it.lost_ms.is_none();
+        let idle = |it: &Scheduled| it.running_since.is_none() && it.lost_ms.is_none();
         for (unit, scheduled) in groups.iter_mut().filter(|(_, it)| idle(it)) {
             let interval_ms = scheduled.group.interval_ms();
             // The clock was set back.
@@ -167,7 +203,8 @@ impl Schedule {
                 let missed = late_ms / interval_ms;
                 let at_ms = scheduled.next_ms + missed * interval_ms;
                 scheduled.owned.counters.note_slots(missed.unsigned_abs());
-                (scheduled.next_ms, scheduled.is_running) = (at_ms + interval_ms, true);
+                scheduled.next_ms = at_ms + interval_ms;
+                scheduled.running_since = Some(Instant::now());
                 self.begin(unit, scheduled, at_ms);
             }
         }
@@ -187,7 +224,8 @@ impl Schedule {
             if let Some(scheduled) = schedule.groups.lock().get_mut(&unit)
                 && Arc::ptr_eq(&scheduled.owned, &owned)
             {
-                scheduled.is_running = false;
+                let began = scheduled.running_since.take();
+                scheduled.last_duration = began.map_or(Duration::ZERO, |began| began.elapsed());
                 if scheduled.next_ms <= schedule.runner.now_ms() {
                     schedule.is_late.notify_one();
                 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use cluster::clock::ClockVerdict;
 use cluster::records::{
     MemoryRecords, RecordEvent, RecordSet, RecordWrite, RecordWriteError, Records, RulerLease,
     beyond_limit,
@@ -47,6 +48,8 @@ pub(crate) enum Flaw {
     Hangs(&'static str),
     /// Writes of records with this key prefix are committed, but report a failure.
     Unacknowledged(&'static str),
+    /// The cluster does not confirm the clock of this ruler.
+    DoubtfulClock,
     /// This ruler owns nothing.
     OwnsNothing,
     /// A receiver is notified once the one before it has answered.
@@ -175,6 +178,10 @@ impl RulerLease for FlawedRecords {
 
     fn is_fresh(&self) -> bool {
         self.records.is_fresh()
+    }
+
+    fn clock(&self) -> ClockVerdict {
+        if self.has(Flaw::DoubtfulClock) { ClockVerdict::Unknown } else { ClockVerdict::Right }
     }
 
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)> {

@@ -12,7 +12,9 @@ use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{BoxError, ServiceExt, service_fn};
 
-use super::{CONNECT_TIMEOUT, Calls, Certificates, Error, FRAME_BYTES_MAX, HEADER_BYTES_MAX, PING};
+use super::keep_alive::{ACKNOWLEDGEMENT_TIMEOUT, KeepAlive, PING_INTERVAL, PING_TIMEOUT};
+use super::suspects::{Callee, Suspects};
+use super::{CONNECT_TIMEOUT, Calls, Certificates, Error, FRAME_BYTES_MAX, HEADER_BYTES_MAX};
 use crate::context::Context;
 use crate::network::{Connection, Network};
 use crate::task::Tasks;
@@ -34,6 +36,7 @@ pub struct Dialer {
     /// What it calls through, if not the machine's own network.
     network: Option<Arc<dyn Network>>,
     cross_zone_bytes: Counter,
+    suspects: Suspects,
 }
 
 impl Dialer {
@@ -46,6 +49,7 @@ impl Dialer {
             local_address: None,
             network: None,
             cross_zone_bytes: Counter::default(),
+            suspects: Suspects::default(),
         }
     }
 
@@ -81,6 +85,12 @@ impl Dialer {
     #[must_use]
     pub const fn cross_zone_bytes(&self) -> &Counter {
         &self.cross_zone_bytes
+    }
+
+    /// Where the connections of all clones have failed or been slow.
+    #[must_use]
+    pub const fn suspects(&self) -> &Suspects {
+        &self.suspects
     }
 
     /// Registers the metrics of all clones.
@@ -139,15 +149,25 @@ impl Dialer {
             .initial_connection_window_size(ALL_UNREAD_BYTES_MAX)
             .max_frame_size(FRAME_BYTES_MAX)
             .http2_max_header_list_size(HEADER_BYTES_MAX)
-            .http2_keep_alive_interval(PING.0)
-            .keep_alive_timeout(PING.1)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(ACKNOWLEDGEMENT_TIMEOUT)
             .keep_alive_while_idle(pings_while_idle);
         let dialer = self.clone();
         Ok(endpoint.connect_with_connector_lazy(service_fn(move |uri| dialer.clone().connect(uri))))
     }
 
-    async fn connect(self, uri: Uri) -> Result<TokioIo<Box<dyn Connection>>, BoxError> {
+    async fn connect(self, uri: Uri) -> Result<TokioIo<KeepAlive<Box<dyn Connection>>>, BoxError> {
         let address = uri.authority().map(ToString::to_string).unwrap_or_default();
+        let callee = Callee { address: address.as_str().into(), suspects: self.suspects.clone() };
+        let stream = self.open_stream(uri, address).await.inspect_err(|_| callee.suspect())?;
+        Ok(TokioIo::new(KeepAlive::caller(stream, callee)))
+    }
+
+    async fn open_stream(
+        &self,
+        uri: Uri,
+        address: String,
+    ) -> Result<Box<dyn Connection>, BoxError> {
         let mut stream: Box<dyn Connection> = if let Some(network) = &self.network {
             timeout(CONNECT_TIMEOUT, network.connect(address.clone()))
                 .await
@@ -163,9 +183,9 @@ impl Dialer {
         };
         if let Some(certificates) = &self.certificates {
             // The kernel of a frozen node accepts connections, and pings start only after the handshake.
-            let handshake = timeout(PING.1, certificates.connect(&address, stream));
+            let handshake = timeout(PING_TIMEOUT, certificates.connect(&address, stream));
             stream = Box::new(handshake.await.map_err(io::Error::from)??);
         }
-        Ok(TokioIo::new(stream))
+        Ok(stream)
     }
 }

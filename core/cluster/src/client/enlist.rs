@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,6 +27,7 @@ use super::meta_leader::RETRY_INTERVAL;
 use super::name_clash;
 use super::scraper_registry::ScrapersClient;
 use super::session::{self, Connection, Event, RoleEnd, TaskEnd, silent};
+use crate::clock::ClockProblem;
 use crate::scrapers::ScraperSchedule;
 use crate::topology::TopologyWatch;
 
@@ -51,12 +53,14 @@ type KnownSince = BTreeMap<u64, TimestampMs>;
 struct Member {
     name: Arc<str>,
     clock: Arc<dyn Clock>,
+    is_unfit: Arc<AtomicBool>,
     client: ScrapersClient,
     settings: watch::Receiver<Arc<ScrapeSettings>>,
     schedule: watch::Receiver<Arc<ScraperSchedule>>,
     known_since: watch::Sender<KnownSince>,
     end: TaskEnd,
     clash: ProblemHandle,
+    wrong_clock: ClockProblem,
     /// Why nobody scrapes, as it was last logged.
     obstacle: String,
 }
@@ -84,12 +88,14 @@ impl Registration {
         let member = Member {
             name: Arc::clone(name),
             clock: Arc::clone(&context.clock),
+            is_unfit: Arc::clone(&context.is_unfit),
             client,
             settings,
             schedule: registration.schedule.clone(),
             known_since,
             end: task_end,
             clash: name_clash::handle(&context.problems),
+            wrong_clock: ClockProblem::new(&context.problems),
             obstacle: String::new(),
         };
         let stopping = context.tasks.stopping();
@@ -209,6 +215,8 @@ impl Member {
             name: self.name.to_string(),
             jobs: digest(&settings),
             clock_ms: self.clock.now_ms(),
+            is_unfit: self.is_unfit.load(Ordering::Relaxed),
+            node: self.client.local_id(),
             version: self.schedule.borrow().version(),
             leaves: !self.has_jobs() || self.end.is_leaving(),
             answer,
@@ -226,6 +234,7 @@ impl Member {
             *known_since != before
         });
         self.clash.clear();
+        self.wrong_clock.note(reply.is_clock_wrong);
         self.log_obstacle(reply.obstacle);
     }
 

@@ -51,6 +51,11 @@ impl<N: Clone> MetaLeader<N> {
         &self.topology
     }
 
+    /// This node, if the process has an ingester.
+    pub(super) fn local_id(&self) -> Option<u64> {
+        self.local.as_ref().map(|(id, _)| *id)
+    }
+
     /// The node to be called next, and its service. `connect` makes the client of another node.
     pub(super) fn next(&self, connect: impl FnOnce(u64, Channel) -> N) -> Result<(u64, N), Status> {
         let topology = self.topology.current();

@@ -50,9 +50,14 @@ impl Nodes {
         Self { local, dialer, remotes: Arc::default() }
     }
 
+    /// This node, if the process has an ingester.
+    pub(super) fn local_id(&self) -> Option<u64> {
+        self.local.as_ref().map(|(id, _)| *id)
+    }
+
     /// Whether `id` is this node.
     pub(super) fn is_local(&self, id: u64) -> bool {
-        self.local.as_ref().is_some_and(|(local, _)| *local == id)
+        self.local_id() == Some(id)
     }
 
     /// Fails if this node was removed. Its routes are then outdated, and the errors of other nodes would not explain why.

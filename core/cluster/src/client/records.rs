@@ -103,6 +103,12 @@ struct Follower {
 }
 
 impl RecordsClient {
+    /// This node, if the process has an ingester.
+    pub(super) fn local_id(&self) -> Option<u64> {
+        let Cluster::Many(router) = &self.0 else { return None };
+        router.local_id()
+    }
+
     /// Makes `call` at the leader. It must be safe to repeat.
     ///
     /// # Errors

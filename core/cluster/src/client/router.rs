@@ -84,6 +84,11 @@ impl PartitionRouter {
         self.topology.current()
     }
 
+    /// This node, if the process has an ingester.
+    pub(super) fn local_id(&self) -> Option<u64> {
+        self.nodes.local_id()
+    }
+
     /// Node `id`, if its address is known.
     pub(super) fn node(&self, id: u64) -> Option<Arc<dyn IngesterNode>> {
         self.nodes.get(id, &self.topology()).map(|peer| Arc::clone(&peer.node))

@@ -6,10 +6,14 @@
 //!     └─ heard by the leader ─────────────────────────────────┐ may lose its units 3 s after it was heard
 //! ```
 //!
-//! So a ruler stops before anybody else begins, as long as clocks run at about the same speed; what they show does not matter.
+//! So a ruler stops before anybody else begins, as long as clocks run at about the same speed.
+//!
+//! Each renewal also has the time by the ruler's clock, and the leader gives no units to a ruler whose clock is wrong. So a lease
+//! is not fresh after the clock has been set, until the next renewal is answered.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,19 +21,19 @@ use bytes::Bytes;
 use chassis::problems::ProblemHandle;
 use chassis::{Context, jitter};
 use futures::future::BoxFuture;
-use model::Failure;
 use model::failure::FailureCause;
+use model::{Clock, Failure};
 use parking_lot::Mutex;
 use proto::questions::Answer;
 use proto::records as pb;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tonic::Status;
 use tracing::{debug, warn};
 
 use super::name_clash;
 use super::records::{FRESH_TIME, RETRY_INTERVAL, RecordsClient, RecordsNode, SILENCE_MAX, lost};
 use super::session::{self, Connection, Event, RoleEnd, TaskEnd, silent};
+use crate::clock::{ClockProblem, ClockReading, ClockVerdict};
 use crate::records::RulerLease;
 use crate::wire::decode_units;
 
@@ -48,9 +52,17 @@ type Units = BTreeMap<Arc<str>, u64>;
 pub struct RulerMembership {
     name: Arc<str>,
     client: RecordsClient,
+    clock: Arc<dyn Clock>,
     units: watch::Receiver<Arc<Units>>,
-    fresh_until: Arc<Mutex<Option<Instant>>>,
+    renewed: Arc<Mutex<Option<Renewal>>>,
     end: RoleEnd,
+}
+
+/// The last renewal that the leader has answered.
+#[derive(Debug, Clone, Copy)]
+struct Renewal {
+    sent: ClockReading,
+    verdict: ClockVerdict,
 }
 
 /// The side of the process that speaks to the leader.
@@ -59,20 +71,24 @@ struct Member {
     /// Tells this process from others of the same name.
     run: u64,
     client: RecordsClient,
+    clock: Arc<dyn Clock>,
+    is_unfit: Arc<AtomicBool>,
     units: watch::Sender<Arc<Units>>,
-    fresh_until: Arc<Mutex<Option<Instant>>>,
+    renewed: Arc<Mutex<Option<Renewal>>>,
     end: TaskEnd,
     clash: ProblemHandle,
+    wrong_clock: ClockProblem,
     /// It was said that another process has the name.
     is_warned: bool,
 }
 
 /// The renewals of one session.
+#[derive(Default)]
 struct Renewals {
     /// The number of the last request.
     number: u64,
     /// When those requests were sent that are not answered yet.
-    sent: VecDeque<(u64, Instant)>,
+    sent: VecDeque<(u64, ClockReading)>,
     /// The newest list of units that came.
     known_list: u64,
 }
@@ -82,23 +98,28 @@ impl RulerMembership {
     /// its units back by its name.
     #[must_use]
     pub fn start(name: &Arc<str>, client: &RecordsClient, context: &Context) -> Arc<Self> {
-        let (units, fresh_until) = (watch::Sender::default(), Arc::default());
+        let units = watch::Sender::default();
+        let renewed = Arc::default();
         let (role_end, task_end) = session::ends();
         let membership = Self {
             name: Arc::clone(name),
             client: client.clone(),
+            clock: Arc::clone(&context.clock),
             units: units.subscribe(),
-            fresh_until: Arc::clone(&fresh_until),
+            renewed: Arc::clone(&renewed),
             end: role_end,
         };
         let member = Member {
             name: Arc::clone(name),
             run: jitter::number(),
             client: client.clone(),
+            clock: Arc::clone(&context.clock),
+            is_unfit: Arc::clone(&context.is_unfit),
             units,
-            fresh_until,
+            renewed,
             end: task_end,
             clash: name_clash::handle(&context.problems),
+            wrong_clock: ClockProblem::new(&context.problems),
             is_warned: false,
         };
         context.tasks.spawn_until_stopping("ruler-lease", member.run());
@@ -131,8 +152,15 @@ impl RulerLease for RulerMembership {
     }
 
     fn is_fresh(&self) -> bool {
-        let is_fresh = self.fresh_until.lock().is_some_and(|until| Instant::now() < until);
-        is_fresh && !self.end.is_leaving()
+        let Some(Renewal { sent, .. }) = *self.renewed.lock() else { return false };
+        let now = ClockReading::of(&*self.clock);
+        now.instant < sent.instant + FRESH_TIME
+            && !now.was_set_since(sent)
+            && !self.end.is_leaving()
+    }
+
+    fn clock(&self) -> ClockVerdict {
+        self.renewed.lock().map_or(ClockVerdict::Unknown, |renewal| renewal.verdict)
     }
 
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)> {
@@ -187,9 +215,7 @@ impl Member {
                     None
                 }
             };
-            renewals.number += 1;
-            renewals.sent.push_back((renewals.number, Instant::now()));
-            let request = self.request(renewals.number, renewals.known_list, answer);
+            let request = self.renew(&mut renewals, answer);
             session.send(request).map_err(failed)?;
         }
     }
@@ -197,33 +223,40 @@ impl Member {
     async fn begin(
         &self,
     ) -> Result<(Connection<pb::LeaseRequest, pb::LeaseReply>, Renewals), Failure> {
-        let first = self.request(1, 0, None);
         let call = |node: Arc<dyn RecordsNode>| {
-            let first = first.clone();
+            let mut renewals = Renewals::default();
+            let first = self.renew(&mut renewals, None);
             async move {
-                let sent = VecDeque::from([(first.number, Instant::now())]);
                 let (requests, stream) = session::requests(first);
                 let replies = node.lease(stream).await?;
-                Ok((Connection { requests, replies }, Renewals { number: 1, sent, known_list: 0 }))
+                Ok((Connection { requests, replies }, renewals))
             }
         };
         self.client.call(call).await
     }
 
-    fn request(&self, number: u64, known_list: u64, answer: Option<Answer>) -> pb::LeaseRequest {
+    /// The next request of a session.
+    fn renew(&self, renewals: &mut Renewals, answer: Option<Answer>) -> pb::LeaseRequest {
+        let now = ClockReading::of(&*self.clock);
+        renewals.number += 1;
+        renewals.sent.push_back((renewals.number, now));
         pb::LeaseRequest {
             cluster: Bytes::new(),
             name: self.name.to_string(),
             run: self.run,
-            number,
-            known_list,
+            number: renewals.number,
+            known_list: renewals.known_list,
             leaves: self.end.is_leaving(),
             answer,
+            clock_ms: Some(now.ms),
+            is_unfit: self.is_unfit.load(Ordering::Relaxed),
+            node: self.client.local_id(),
         }
     }
 
     /// Applies a reply. Returns whether it has a list of units.
     fn learn(&mut self, reply: pb::LeaseReply, renewals: &mut Renewals) -> bool {
+        let verdict = reply.clock();
         let pb::LeaseReply { number, units, .. } = reply;
         let has_come = units.is_some();
         if let Some(list) = units {
@@ -235,7 +268,8 @@ impl Member {
         }
         // Only now: until here the ruler may have had units that belong to others.
         while let Some((_, sent)) = renewals.sent.pop_front_if(|(sent, _)| *sent <= number) {
-            *self.fresh_until.lock() = Some(sent + FRESH_TIME);
+            *self.renewed.lock() = Some(Renewal { sent, verdict });
+            self.wrong_clock.note(verdict == ClockVerdict::Wrong);
         }
         has_come
     }

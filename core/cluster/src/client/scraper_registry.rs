@@ -74,6 +74,11 @@ impl ScrapersClient {
         Self { leader: MetaLeader::new(topology, local, dialer), gateway: "".into() }
     }
 
+    /// This node, if the process has an ingester.
+    pub(super) fn local_id(&self) -> Option<u64> {
+        self.leader.local_id()
+    }
+
     /// The same client for a gateway.
     pub(super) fn of_gateway(&self, name: &Arc<str>) -> Self {
         Self { gateway: Arc::clone(name), ..self.clone() }

@@ -7,7 +7,7 @@ use chassis::problems::{ProblemKind, restrict_tenants};
 use proto::meta::{HealthReport, Problem, ReportAnswer};
 use serde::{Deserialize, Serialize};
 
-use super::{Overview, ReplicaOverview, ReplicaState};
+use super::{Overview, PartitionOverview, ReplicaOverview, ReplicaState};
 
 /// One problem of one process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +21,26 @@ pub struct ProblemOverview {
 }
 
 impl Overview {
+    /// Whether the meta group and all partitions that should serve have a quorum.
+    #[must_use]
+    pub fn has_all_quorums(&self) -> bool {
+        !self.lacks_meta_quorum && !self.partitions.iter().any(PartitionOverview::lacks_quorum)
+    }
+
+    /// Replaces the advice of processes that cannot reach a quorum which this view confirms. A recovery would only do harm.
+    #[must_use]
+    pub fn without_false_outages(mut self) -> Self {
+        if self.has_all_quorums() {
+            for problem in self.problems.iter_mut().filter(|it| it.is(ProblemKind::QuorumLost)) {
+                problem.message = format!(
+                    "reaches no quorum, although node {} does; if this persists, check the network",
+                    self.node
+                );
+            }
+        }
+        self
+    }
+
     /// Removes the tenants outside `scope` from the problems' lists of affected tenants.
     #[must_use]
     pub fn restricted_to(mut self, scope: &Scope) -> Self {

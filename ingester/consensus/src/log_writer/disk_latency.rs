@@ -92,6 +92,13 @@ impl DiskLatency {
             || self.0.lock().slow_until.is_some_and(|until| now < until)
     }
 
+    /// As [`DiskLatency::is_slow`], without the time of recovery.
+    #[must_use]
+    pub fn is_still_slow(&self, now: Instant) -> bool {
+        let has_slow_average = self.0.lock().slow >= SLOW_TIME_MAX;
+        self.is_slow(now) && (has_slow_average || self.under_way(now) >= SLOW_TIME_MAX)
+    }
+
     /// Others should lead until then, however fast the disk is.
     pub fn avoid_leading_until(&self, until: Instant) {
         let mut times = self.0.lock();

@@ -9,6 +9,8 @@ use async_trait::async_trait;
 use chassis::audit::{self, AuditRecord};
 use chassis::grpc::{self, Dialer};
 use consensus::{DiskLatency, NodeIdentity};
+use futures::future::join;
+use model::time::millis;
 use model::{Failure, FailureKind, PartitionId};
 use proto::meta::meta_server::{Meta, MetaServer};
 use proto::meta::{
@@ -16,11 +18,13 @@ use proto::meta::{
     DeletesAnswer, DeletesRequest, ExecuteAnswer, ExecuteRequest, HelloAnswer, HelloRequest,
     JoinAnswer, JoinRequest, OverviewAnswer, OverviewRequest, ReportAnswer, ReportRequest,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
 use crate::control_plane::deletes::{self, DeleteControl};
+use crate::control_plane::split::watchdog;
+use crate::fitness::probes::{PROBE_TIMEOUT, Prober};
 use crate::level::{self, TooOld};
 use crate::meta::{MetaCommand, MetaReply};
 use crate::status::NodeStatus;
@@ -36,6 +40,7 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub(crate) struct MembershipService {
     boot: u64,
+    started: Instant,
     peers: Vec<String>,
     /// Reaches nodes that want to join.
     dialer: Dialer,
@@ -60,7 +65,8 @@ struct Membership {
 impl MembershipService {
     /// A node without a cluster that was told to form one with `peers`.
     pub(crate) fn new(boot: u64, peers: Vec<String>, dialer: Dialer) -> Self {
-        Self { boot, peers, dialer, identity: Arc::default(), membership: Arc::default() }
+        let started = Instant::now();
+        Self { boot, started, peers, dialer, identity: Arc::default(), membership: Arc::default() }
     }
 
     /// The node belongs to a cluster. Only the first one counts: a node never changes it.
@@ -130,6 +136,25 @@ impl MembershipService {
         Err(grpc::status(&Failure::new(FailureKind::Invalid, "err-varve-foreign-cluster", text)))
     }
 
+    /// Makes the calls that `request` asks for, and adds their results to `answer`.
+    async fn run_requested_probes(&self, request: HelloRequest, answer: &mut HelloAnswer) {
+        let Some(Membership { status, disk_latency, .. }) = self.membership.get() else { return };
+        let are_active = async |nodes: &[u64]| {
+            watchdog::probe(nodes, &HelloRequest::default(), &status.meta.transport).await.is_some()
+        };
+        answer.misses_split_peer = !are_active(&request.split_peers).await;
+        if let Some(id) = request.split_partition {
+            answer.split_progress = watchdog::progress(PartitionId(id), status, disk_latency);
+        }
+        if let Some(node) = request.probed_node {
+            let topology = status.meta.fitness.topology().current();
+            let speed = Prober { topology: &topology, dialer: &self.dialer }.speed(node);
+            let (speed, is_active) = join(speed, timeout(PROBE_TIMEOUT, are_active(&[node]))).await;
+            answer.set_probe(speed);
+            answer.is_probed_node_active = is_active == Ok(true);
+        }
+    }
+
     /// Refuses a node that is not where it says: whoever has that address is declared lost when it joins, and may be
     /// a member whose flags were copied.
     async fn check_address(&self, address: &str, boot: u64) -> Result<(), Status> {
@@ -152,17 +177,24 @@ impl MembershipService {
 
 #[async_trait]
 impl Meta for MembershipService {
-    async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloAnswer>, Status> {
-        let (boot, peers, level) = (self.boot, self.peers.clone(), level::NEWEST);
-        Ok(Response::new(match self.identity.get() {
-            Some(NodeIdentity { cluster, node }) => {
-                let cluster = cluster.as_bytes().to_vec().into();
-                let is_inactive =
-                    self.membership.get().is_none_or(|it| it.is_stopping.load(Ordering::Relaxed));
-                HelloAnswer { boot, cluster, node: *node, peers, level, is_inactive }
-            }
-            None => HelloAnswer { boot, peers, level, ..HelloAnswer::default() },
-        }))
+    async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloAnswer>, Status> {
+        let request = request.into_inner();
+        let mut answer = HelloAnswer {
+            boot: self.boot,
+            peers: self.peers.clone(),
+            level: level::NEWEST,
+            padding: request.padding.clone(),
+            uptime_ms: millis(self.started.elapsed()).unsigned_abs(),
+            ..HelloAnswer::default()
+        };
+        if let Some(NodeIdentity { cluster, node }) = self.identity.get() {
+            answer.cluster = cluster.as_bytes().to_vec().into();
+            answer.node = *node;
+            answer.is_inactive =
+                self.membership.get().is_none_or(|it| it.is_stopping.load(Ordering::Relaxed));
+            Box::pin(self.run_requested_probes(request, &mut answer)).await;
+        }
+        Ok(Response::new(answer))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinAnswer>, Status> {
@@ -271,9 +303,11 @@ impl Meta for MembershipService {
         &self,
         request: Request<OverviewRequest>,
     ) -> Result<Response<OverviewAnswer>, Status> {
-        let OverviewRequest { cluster, process, problems, accepts_recent } = request.into_inner();
+        let OverviewRequest { cluster, process, problems, accepts_recent, link_faults } =
+            request.into_inner();
         let Membership { status, .. } = self.membership_in(&cluster)?;
         status.health.others.note(&process, &problems);
+        status.meta.fitness.relay(&link_faults);
         let overview = match status.recent.get().filter(|_| accepts_recent) {
             Some(recent) => recent,
             None => Arc::new(status.overview().await),

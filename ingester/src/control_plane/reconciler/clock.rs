@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::jitter;
+use chassis::problems::ProblemKind;
+use cluster::clock::WRONG_MESSAGE;
 use futures::future::join_all;
 use model::TimestampMs;
 use model::time::millis;
@@ -47,6 +49,7 @@ impl Compared {
 pub(super) async fn watch(host: Arc<Host>) {
     let meta = &host.status.meta;
     let (mut was_wrong, mut last) = (false, None::<Compared>);
+    let unfit = host.context.problems.handle(ProblemKind::NodeUnfit);
     loop {
         let (at, clock_ms) = (Instant::now(), meta.clock.now_ms());
         if was_wrong || !last.is_some_and(|last| last.is_valid(at, clock_ms)) {
@@ -66,6 +69,7 @@ pub(super) async fn watch(host: Arc<Host>) {
             _ => {}
         }
         was_wrong = is_wrong;
+        unfit.report(is_wrong.then(|| WRONG_MESSAGE.to_owned()));
         if is_wrong
             && tokio::time::timeout(RELIEF_TIMEOUT, disk::relieve(&host, true)).await.is_err()
         {
@@ -78,7 +82,13 @@ pub(super) async fn watch(host: Arc<Host>) {
 /// Holds this node's clock against those of the next nodes on the list, around which everybody is asked by as many.
 /// Returns whether there were enough for a majority, and all have answered and agree.
 async fn compare(meta: &MetaAccess, own: u64) -> bool {
+    let begun = meta.clock.read();
     let others = meta.group.machine().with_table(|table| table.other_nodes(own));
+    if others.is_empty() {
+        // A single node is its own majority.
+        meta.clock.compare(&[Some(0)], begun);
+        return false;
+    }
     let (before, after): (Vec<u64>, Vec<u64>) = others.into_iter().partition(|node| *node < own);
     let asked = after.into_iter().chain(before).take(WITNESSES);
     let ahead_of_ms = asked.map(|node| async move {
@@ -89,7 +99,7 @@ async fn compare(meta: &MetaAccess, own: u64) -> bool {
     let ahead_of_ms = join_all(ahead_of_ms).await;
     let all_agree =
         ahead_of_ms.len() > 1 && ahead_of_ms.iter().all(|it| it.is_some_and(|ms| !is_wrong(ms)));
-    meta.clock.compare(ahead_of_ms.into_iter().flatten().collect());
+    meta.clock.compare(&ahead_of_ms, begun);
     all_agree
 }
 

@@ -1,4 +1,4 @@
-//! What a node does while its disk is slow or full, or does not answer at all, or memory is short.
+//! What a node does while its disk is slow or full, or does not answer at all, memory is short, or others cannot reach it.
 //!
 //! It gives away what it leads, to nodes that are well, and takes nothing back before it has
 //! been so for a while. Nor does it get new replicas, unless its disk is only slow and nobody else can take them: on
@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{ElectionTimeout, Group, Transport};
+use chassis::problems::ProblemKind;
+use consensus::{ElectionTimeout, Group};
 use futures::future::join_all;
 use model::PartitionId;
 use model::machine::Machine;
@@ -18,6 +19,8 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::control_plane::host::Host;
+use crate::fitness::UNFIT_GRACE;
+use crate::meta::access::MetaAccess;
 use crate::meta::clock::is_wrong;
 use crate::meta::table::Table;
 use crate::status::overview;
@@ -32,12 +35,17 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 /// back for it.
 const AVOID_LEADING_FOR: Duration = Duration::from_secs(30);
 
+/// How many other nodes a slow disk is compared with.
+const COMPARED_MAX: usize = 4;
+
+const SLOW_MESSAGE: &str = "its disk is much slower than those of other nodes, so they lead its partitions; check the disk and its load";
+
 /// A partition, and the nodes that it is to live on.
 pub(super) type Placement = (PartitionId, Vec<u64>);
 
 /// Which nodes may lead, each asked once a look.
 struct Volunteers<'a> {
-    transport: &'a Transport,
+    meta: &'a MetaAccess,
     /// Whether the node has to be rid of what it leads. Otherwise it is only slow, and others should lead if that makes
     /// writes any faster.
     must_go: bool,
@@ -48,6 +56,7 @@ struct Volunteers<'a> {
 pub(super) async fn watch(host: Arc<Host>) {
     let meta = &host.status.meta;
     let (mut was_slow, mut timeout_before) = (false, ElectionTimeout::default());
+    let unfit = host.context.problems.handle(ProblemKind::NodeUnfit).with_grace(UNFIT_GRACE);
     loop {
         host.context.tasks.ticker().next(POLL_INTERVAL).await;
         // Without others, waiting is all that is left.
@@ -57,6 +66,9 @@ pub(super) async fn watch(host: Arc<Host>) {
         let (latency, now) = (host.storage().disk_latency(), Instant::now());
         if host.gate.is_closed() {
             latency.avoid_leading_until(now + AVOID_LEADING_FOR);
+        }
+        if meta.fitness.judgment().avoids_leading(host.node()) {
+            latency.avoid_leading_until(now + 3 * POLL_INTERVAL);
         }
         let is_slow = latency.is_slow(now);
         host.metrics.set_slow_disk(is_slow);
@@ -87,23 +99,37 @@ pub(super) async fn watch(host: Arc<Host>) {
         {
             warn!("leadership transfer timed out; retrying");
         }
+        let is_unfit = latency.is_still_slow(now) && are_most_others_fit(&host).await;
+        unfit.report(is_unfit.then(|| SLOW_MESSAGE.to_owned()));
     }
+}
+
+/// Whether most of this node and some others may lead, counting this one as unable.
+async fn are_most_others_fit(host: &Host) -> bool {
+    let meta = &host.status.meta;
+    let others = meta.group.machine().with_table(|table| table.other_nodes(host.node()));
+    let asked = others.into_iter().take(COMPARED_MAX);
+    let answers = join_all(asked.map(|node| may_lead(meta, node))).await;
+    2 * answers.iter().filter(|may_lead| **may_lead).count() > answers.len() + 1
 }
 
 /// Has other nodes lead what this one does, as far as they may. One that does not have to go stays where writes would
 /// have to wait for a slow disk all the same.
 pub(super) async fn relieve(host: &Host, must_go: bool) {
     let meta = &host.status.meta;
-    let mut volunteers = Volunteers { transport: &meta.transport, must_go, asked: BTreeMap::new() };
+    let mut volunteers = Volunteers { meta, must_go, asked: BTreeMap::new() };
     for local in host.partitions.all() {
         volunteers.relieve(&local.group).await;
     }
     volunteers.relieve(&meta.group).await;
 }
 
-/// Whether disk and clock of a node are well enough for it to lead. One that does not answer should not.
-pub(super) async fn may_lead(transport: &Transport, node: u64) -> bool {
-    let answer = overview::ask_briefly(transport, node).await;
+/// Whether the links, the disk and the clock of a node are well enough for it to lead. One that does not answer should not.
+pub(super) async fn may_lead(meta: &MetaAccess, node: u64) -> bool {
+    if meta.fitness.judgment().avoids_leading(node) {
+        return false;
+    }
+    let answer = overview::ask_briefly(&meta.transport, node).await;
     answer.is_some_and(|answer| !answer.has_slow_disk && !is_wrong(answer.clock_ahead_ms))
 }
 
@@ -170,7 +196,7 @@ impl Volunteers<'_> {
         if let Some(known) = self.asked.get(&node) {
             return *known;
         }
-        let may_lead = may_lead(self.transport, node).await;
+        let may_lead = may_lead(self.meta, node).await;
         self.asked.insert(node, may_lead);
         may_lead
     }

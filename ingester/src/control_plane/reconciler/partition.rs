@@ -139,7 +139,7 @@ async fn take_step(
             let stays = lasting.iter().any(|known| known.id == own);
             let node = group.members().node(replica).unwrap_or_default();
             let is_time = leadership.may_hand_over(Instant::now());
-            if stays && !(is_time && disk::may_lead(&meta.transport, node).await) {
+            if stays && !(is_time && disk::may_lead(meta, node).await) {
                 return Outcome::Waiting;
             }
             forwarding.hand_over(local).await;

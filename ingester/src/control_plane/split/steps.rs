@@ -100,8 +100,10 @@ pub(crate) async fn lead(
             group.add_learner(replica, node).await
         }
         SplitStep::BeginSplit(split) => {
+            let judgment = meta.fitness.judgment();
+            let is_any_sick = split.replicas.iter().any(|replica| judgment.is_sick(replica.node));
             // A node that is starting or stopping replicates, but does not start the new group.
-            if !watchdog::are_active(&split.replicas, &meta.transport).await {
+            if is_any_sick || watchdog::probe_replicas(&split, &meta.transport).await.is_none() {
                 return true;
             }
             forwarding.hand_over(local).await;

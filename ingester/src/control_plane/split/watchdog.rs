@@ -1,19 +1,21 @@
 //! Restarts a split that pauses writes and cannot complete, so that the old partition takes its region back.
 //!
-//! The new group needs all of its replicas to form. They have left the old group by then, so their nodes are probed instead.
+//! The new group needs all of its replicas to form. They have left the old group by then, so their nodes are probed instead,
+//! and probe each other before they answer.
 //! Followers probe too: if the leader stops, its successor has the result by the end of the election. This is a task of its
 //! own, because a pass of the reconciler may be waiting for the same node. For that reason, it also takes the last steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::Transport;
+use consensus::{DiskLatency, Transport};
 use futures::future::join_all;
-use head::split::CurrentSplit;
+use head::split::{CurrentSplit, Split};
 use model::PartitionId;
-use model::machine::ReplicaLocation;
+use proto::meta::HelloRequest;
+use proto::meta::meta_client::MetaClient;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
@@ -23,7 +25,7 @@ use crate::meta::MetaCommand;
 use crate::meta::access::MetaAccess;
 use crate::meta::table::Table;
 use crate::partitions::LocalPartition;
-use crate::status::health::hello;
+use crate::status::NodeStatus;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// A restart discards the copies, so this is as long as a pause of five seconds allows, given the backoff of senders.
@@ -32,23 +34,41 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_TIMERS: u32 = 4;
 /// The longest pause of writes while all nodes are active. Copies of millions of series need seconds for their checkpoints.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the replicas of a first attempt may all stand still.
+const STALL_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// With longer syncs, the steps of a new group may be that far apart.
+const SLOW_SYNC: Duration = Duration::from_millis(100);
 /// The time limit of one attempt to restart or finish a split.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time at which each split is restarted, by the old partition and the entry that began the split.
-type Deadlines = BTreeMap<(PartitionId, u64), Instant>;
+/// One attempt to split a partition.
+#[derive(Debug, Clone)]
+struct Attempt {
+    /// The entry that began it.
+    entry: u64,
+    /// When it is restarted.
+    deadline: Instant,
+    /// For how long its replicas may all stand still.
+    stall_timeout: Duration,
+    /// The last [`progress`] of each replica, and when any last changed.
+    progress: Vec<Option<u64>>,
+    advanced_at: Instant,
+}
 
 /// Watches the splits of the partitions that have a replica on this node.
 pub(crate) async fn run(host: Arc<Host>) {
     let meta = host.status.meta.group.machine();
     let mut epoch = meta.epoch();
     loop {
-        let mut deadlines = Deadlines::new();
+        let mut attempts = BTreeMap::<PartitionId, Attempt>::new();
         while meta.is_splitting() {
             tokio::time::sleep(PROBE_INTERVAL).await;
-            let checks = host.partitions.all().into_iter().map(|it| check(it, &host, &deadlines));
+            let checks = host.partitions.all().into_iter().map(|local| {
+                let last = attempts.get(&local.id).cloned();
+                check(local, &host, last)
+            });
             let checked = join_all(checks).await;
-            deadlines = checked.into_iter().flatten().collect();
+            attempts.extend(checked.into_iter().flatten());
         }
         if epoch.changed().await.is_err() {
             return;
@@ -56,28 +76,79 @@ pub(crate) async fn run(host: Arc<Host>) {
     }
 }
 
-/// Restarts the split of `local` if that is due. Returns its entry for the next [`Deadlines`].
+/// Restarts the split of `local` if that is due. Returns the attempt for the next check.
 async fn check(
     local: LocalPartition,
     host: &Host,
-    deadlines: &Deadlines,
-) -> Option<((PartitionId, u64), Instant)> {
+    last: Option<Attempt>,
+) -> Option<(PartitionId, Attempt)> {
     let meta = &host.status.meta;
     let Some(current) = unconfirmed_split(&local, meta) else {
         timeout(RESTART_TIMEOUT, Box::pin(finish(&local, host))).await.ok();
         return None;
     };
-    let key = (local.id, current.entry);
     let now = Instant::now();
-    let deadline = deadlines.get(&key).copied().unwrap_or(now + SPLIT_TIMEOUT);
-    if now < deadline && are_active(&current.split.replicas, &meta.transport).await {
-        return Some((key, deadline));
+    let mut attempt = Attempt::after(last, current.entry, now);
+    if now < attempt.deadline
+        && let Some(mut all) = probe_replicas(&current.split, &meta.transport).await
+    {
+        if current.split.replicas.iter().any(|replica| replica.node == host.node()) {
+            all.push(progress(current.split.to, &host.status, host.storage().disk_latency()));
+        }
+        if !attempt.is_stalled(all, now) {
+            return Some((local.id, attempt));
+        }
+    } else {
+        attempt.deadline = now;
     }
     if local.group.leads() {
         // The next check repeats an attempt that has timed out.
         timeout(RESTART_TIMEOUT, Box::pin(restart(&local, &current, host))).await.ok();
     }
-    Some((key, now))
+    Some((local.id, attempt))
+}
+
+impl Attempt {
+    /// The attempt that `entry` has begun. Each has a longer stall timeout than the `last`, so that a slow cluster finishes too.
+    fn after(last: Option<Self>, entry: u64, now: Instant) -> Self {
+        let stall_timeout = match last {
+            Some(last) if last.entry == entry => return last,
+            Some(last) => SPLIT_TIMEOUT.min(2 * last.stall_timeout),
+            None => STALL_TIMEOUT,
+        };
+        Self {
+            entry,
+            deadline: now + SPLIT_TIMEOUT,
+            stall_timeout,
+            progress: Vec::new(),
+            advanced_at: now,
+        }
+    }
+
+    /// Notes the `progress` of all replicas. A single one waits for no other.
+    fn is_stalled(&mut self, progress: Vec<Option<u64>>, now: Instant) -> bool {
+        if progress.len() <= 1 || progress.contains(&None) || progress != self.progress {
+            self.progress = progress;
+            self.advanced_at = now;
+        }
+        now - self.advanced_at >= self.stall_timeout
+    }
+}
+
+/// The last entry that this node's replica of the `new` partition has applied, or 0 while it is reopened. `None` if a standstill
+/// proves nothing: while it takes its checkpoint, once only the meta group has a step left, and on a slow disk.
+pub(crate) fn progress(new: PartitionId, status: &NodeStatus, disk: &DiskLatency) -> Option<u64> {
+    if disk.sync_time() >= SLOW_SYNC {
+        return None;
+    }
+    let Some(LocalPartition { group, .. }) = status.replica(new) else { return Some(0) };
+    let waits = if group.id().partition == new.0 {
+        let epoch = status.meta.group.machine().with_table(|table| table.ownership_epoch(new));
+        group.machine().ownership_epoch() >= epoch
+    } else {
+        group.has_all()
+    };
+    (!waits).then(|| group.applied_index().unwrap_or_default())
 }
 
 /// Takes a step that writes still wait for after the table has confirmed or abandoned the copies. These steps are idempotent.
@@ -110,16 +181,32 @@ fn unconfirmed_split(local: &LocalPartition, meta: &MetaAccess) -> Option<Curren
     meta.group.machine().with_table(is_unconfirmed).then_some(current)
 }
 
-/// Whether the nodes of `replicas` respond, and are neither starting nor stopping. This node is not probed.
-pub(super) async fn are_active(replicas: &[ReplicaLocation], transport: &Transport) -> bool {
-    let mut nodes: Vec<u64> = replicas.iter().map(|replica| replica.node).collect();
-    nodes.retain(|node| *node != transport.node());
-    let probes = nodes.into_iter().map(|node| async move {
-        let Ok(channel) = transport.channel(node) else { return false };
-        let answer = await_probe(hello(channel, SPLIT_TIMEOUT)).await.flatten();
-        answer.is_some_and(|it| it.node == node && !it.is_inactive)
+/// As [`probe`], for the nodes of `split`, which must also find each other active.
+pub(super) async fn probe_replicas(
+    split: &Split,
+    transport: &Transport,
+) -> Option<Vec<Option<u64>>> {
+    let split_peers: Vec<u64> = split.replicas.iter().map(|replica| replica.node).collect();
+    let request =
+        HelloRequest { split_peers, split_partition: Some(split.to.0), ..HelloRequest::default() };
+    probe(&request.split_peers, &request, transport).await
+}
+
+/// The [`progress`] of the other `nodes`. `None` if one does not respond, is starting or stopping, or cannot reach a peer.
+pub(crate) async fn probe(
+    nodes: &[u64],
+    request: &HelloRequest,
+    transport: &Transport,
+) -> Option<Vec<Option<u64>>> {
+    let others: BTreeSet<u64> =
+        nodes.iter().copied().filter(|it| *it != transport.node()).collect();
+    let probes = others.into_iter().map(|node| async move {
+        let mut client = MetaClient::new(transport.channel(node).ok()?);
+        let answer = await_probe(client.hello(request.clone())).await?.ok()?.into_inner();
+        let is_active = answer.node == node && !answer.is_inactive && !answer.misses_split_peer;
+        is_active.then_some(answer.split_progress)
     });
-    !join_all(probes).await.contains(&false)
+    join_all(probes).await.into_iter().collect()
 }
 
 /// Awaits `probe` for [`PROBE_TIMEOUT`]. A stall of this node ends only one timer, so it is not blamed on the other node.
@@ -151,7 +238,7 @@ async fn restart(local: &LocalPartition, current: &CurrentSplit, host: &Host) {
     if table.copied_by(new).is_some() {
         warn!(
             partition = local.id.0,
-            "restarting a split, because one of its nodes has stopped or is too slow"
+            "restarting a split, because one of its nodes has stopped, is unreachable or is too slow"
         );
         // The reconciler would first delete the abandoned copy.
         steps::lead(local, &table, meta, &host.forwarding).await;
@@ -164,6 +251,25 @@ mod tests {
     use tokio::time::{advance, sleep};
 
     use super::*;
+
+    #[test]
+    fn an_attempt_is_stalled_if_no_replica_advances_or_is_busy() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut attempt = Attempt::after(None, 7, start);
+        for (seconds, second_replica, expected) in [
+            (0, None, false),
+            (9, None, false),
+            (12, Some(5), false),
+            (14, Some(5), false),
+            (15, Some(5), true),
+        ] {
+            assert_eq!(attempt.is_stalled(vec![Some(9), second_replica], at(seconds)), expected);
+        }
+        let mut next = Attempt::after(Some(attempt), 8, at(20));
+        let stalled = [20, 24, 25].map(|seconds| next.is_stalled(vec![Some(9); 2], at(seconds)));
+        assert_eq!(stalled, [false, false, true]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_probe_times_out_unless_this_node_has_stalled() {

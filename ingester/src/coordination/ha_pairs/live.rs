@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::clock::ClockReading;
 use cluster::ha_pairs::{HaElection, HaPair, HaReport, HaSighting};
 use model::{TenantId, TimestampMs};
 use tokio::time::Instant;
 
-use crate::coordination::scrapers::live::ClockReading;
 use crate::meta::ha_pairs::{HaElections, PAIRS_MAX};
 use crate::partitions::append::FUTURE_MS_MAX;
 

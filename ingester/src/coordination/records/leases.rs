@@ -5,6 +5,7 @@
 //! | a ruler says nothing for three seconds | others get them at once: it has stopped a second ago |
 //! | one leaves in order | others get them at once |
 //! | one comes | it gets its share. Whoever has that is first told to let go, and says that it has |
+//! | one is unfit, or has a wrong clock | they go to the others in the same way, unless no ruler is fit |
 //!
 //! A ruler is told what it owns before its lease is renewed, and a unit that changes hands is **withheld** meanwhile: nobody is
 //! told that he owns it. So at no moment two rulers with fresh leases own a unit.
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use cluster::Rendezvous;
 use cluster::client::records::LEASE_TIME;
+use cluster::clock::ClockVerdict;
 use tokio::time::Instant;
 
 use super::units::{Assignment, Owner, Ownership, UnitTable};
@@ -34,6 +36,9 @@ pub(super) struct RulerSign {
     pub(super) known_list: u64,
     /// It has stopped its work.
     pub(super) leaves: bool,
+    /// It is sick, or cannot reach the partitions.
+    pub(super) is_unfit: bool,
+    pub(super) clock: ClockVerdict,
 }
 
 /// What a ruler is to work on.
@@ -162,8 +167,9 @@ impl Leases {
 
     /// Those that share the units: whoever is there, and whoever may come back to what he owns. Nobody while none is there.
     fn candidates(&self, table: &UnitTable, now: Instant) -> Rendezvous {
-        let staying = self.rulers.values().filter(|ruler| !ruler.sign.leaves);
-        let mut names: Vec<Arc<str>> = staying.map(|ruler| Arc::clone(&ruler.sign.name)).collect();
+        let is_any_fit = self.is_any_fit();
+        let working = self.rulers.values().filter(|ruler| ruler.may_work(is_any_fit));
+        let mut names: Vec<Arc<str>> = working.map(|ruler| Arc::clone(&ruler.sign.name)).collect();
         if names.is_empty() {
             return Rendezvous::default();
         }
@@ -174,6 +180,10 @@ impl Leases {
             names.dedup();
         }
         names.into_iter().collect()
+    }
+
+    fn is_any_fit(&self) -> bool {
+        self.rulers.values().any(Ruler::is_fit)
     }
 
     fn waits_for_absent(&self, now: Instant) -> bool {
@@ -190,11 +200,12 @@ impl Leases {
                 lists.entry(&owner.ruler).or_default().insert(Arc::clone(unit), *term);
             }
         }
+        let is_any_fit = self.is_any_fit();
         for (name, ruler) in &mut self.rulers {
             let mut units = lists.remove(&**name).unwrap_or_default();
             // Some may still be listed for another process of that name.
             let is_own = |unit: &Arc<str>| table.owner(unit).is_some_and(|owner| ruler.is(owner));
-            units.retain(|unit, _| !ruler.sign.leaves && is_own(unit));
+            units.retain(|unit, _| ruler.may_work(is_any_fit) && is_own(unit));
             if units != *ruler.list.units {
                 self.last_list += 1;
                 ruler.list = WorkList { number: self.last_list, units: Arc::new(units) };
@@ -218,6 +229,15 @@ impl Ruler {
     /// Whether it is the process that owns something.
     fn is(&self, owner: &Owner) -> bool {
         *owner.ruler == *self.sign.name && owner.run == self.sign.run
+    }
+
+    fn is_fit(&self) -> bool {
+        !self.sign.leaves && !self.sign.is_unfit && self.sign.clock != ClockVerdict::Wrong
+    }
+
+    /// Whether it may have units. Pages by an unfit ruler are better than none.
+    fn may_work(&self, is_any_fit: bool) -> bool {
+        if is_any_fit { self.is_fit() } else { !self.sign.leaves }
     }
 
     /// Whether it has not said yet that it goes by a list without the unit.

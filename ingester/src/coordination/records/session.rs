@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster::client::node::NodeError;
+use cluster::clock::ClockVerdict;
 use futures::stream::{BoxStream, StreamExt};
 use model::failure::FailureCause;
 use model::{Failure, FailureKind};
@@ -32,6 +33,8 @@ pub(super) struct Session {
     lists: watch::Receiver<u64>,
     /// The last list that the ruler was told.
     told: u64,
+    /// The verdict on the clock in its last request.
+    clock: ClockVerdict,
 }
 
 impl Session {
@@ -52,11 +55,12 @@ impl Session {
             return Err(malformed("a ruler's name must be 1 to 512 bytes"));
         }
         let (name, run): (Arc<str>, u64) = (first.name.as_str().into(), first.run);
-        let sign = sign(&name, run, &first);
+        let sign = sign(&records, &name, run, &first);
+        let clock = sign.clock;
         records.hear(sign, Instant::now()).await?.map_err(|_| name_taken(&name))?;
         let questions = records.rulers.questions().begin_session(&name);
         let (lists, first) = (records.rulers.lists(), Some(first.number));
-        Ok(Self { records, name, run, requests, first, questions, lists, told: 0 })
+        Ok(Self { records, name, run, requests, first, questions, lists, told: 0, clock })
     }
 
     /// The next thing that the ruler hears.
@@ -69,7 +73,9 @@ impl Session {
             let number = tokio::select! {
                 request = self.requests.next() => {
                     let Some(request) = request else { return Ok(None) };
-                    hear(&self.records, &self.name, self.run, request).await?
+                    let sign = sign(&self.records, &self.name, self.run, &request);
+                    self.clock = sign.clock;
+                    hear(&self.records, sign, request).await?
                 }
                 question = self.questions.recv() => {
                     // Another node leads since, or the ruler has another stream.
@@ -99,31 +105,44 @@ impl Session {
                 |(key, term): (&Arc<str>, &u64)| pb::Unit { key: key.to_string(), term: *term };
             pb::UnitList { number, units: units.iter().map(unit).collect() }
         });
-        Ok(Some(pb::LeaseReply { number, units, is_released, question: None }))
+        let clock = self.clock.into();
+        Ok(Some(pb::LeaseReply { number, units, is_released, question: None, clock }))
     }
 }
 
 /// Takes note of what a ruler says. Returns the number of the request, which is to be answered.
 async fn hear(
     records: &LocalRecords,
-    name: &Arc<str>,
-    run: u64,
+    sign: RulerSign,
     mut request: pb::LeaseRequest,
 ) -> Result<u64, Status> {
     let heard = Instant::now();
+    let name = &Arc::clone(&sign.name);
     if let Some(answer) = request.answer.take() {
         records.rulers.questions().answer(name, answer);
     }
-    let known = records.hear(sign(name, run, &request), heard).await;
+    let known = records.hear(sign, heard).await;
     let known = known.and_then(|known| known.map_err(|_| name_taken(name)));
     known.map_err(|refusal| status(&refusal))?;
     Ok(request.number)
 }
 
-fn sign(name: &Arc<str>, run: u64, request: &pb::LeaseRequest) -> RulerSign {
-    // It cannot speak for another one.
-    let (known_list, leaves) = (request.known_list, request.leaves);
-    RulerSign { name: Arc::clone(name), run, known_list, leaves }
+/// `name` and `run` are those of the session's first request, so that a ruler cannot speak for another one.
+fn sign(
+    records: &LocalRecords,
+    name: &Arc<str>,
+    run: u64,
+    request: &pb::LeaseRequest,
+) -> RulerSign {
+    let clock = &records.status.meta.clock;
+    RulerSign {
+        name: Arc::clone(name),
+        run,
+        known_list: request.known_list,
+        leaves: request.leaves,
+        is_unfit: request.is_unfit || records.status.meta.fitness.is_sick(request.node),
+        clock: request.clock_ms.map_or(ClockVerdict::Right, |clock_ms| clock.verdict(clock_ms)),
+    }
 }
 
 fn name_taken(name: &str) -> NodeError {

@@ -6,7 +6,8 @@
 //! | one is silent for four seconds | at once | its own targets, until now |
 //!
 //! A gateway that knows fewer Kubernetes objects than another stands by, because its share of their targets would not be
-//! scraped. It leaves the lists in order, and returns when it has caught up or the other is gone.
+//! scraped. It leaves the lists in order, and returns when it has caught up or the other is gone. So does an unfit
+//! gateway while another is fit.
 //!
 //! A list that holds at once takes nothing from a gateway that is there. So the two are never one list.
 
@@ -14,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::clock::ClockReading;
 use cluster::scrapers::{ScraperList, ScraperSchedule};
 use model::TimestampMs;
 use tokio::time::Instant;
@@ -28,13 +30,8 @@ pub(crate) const RETURN_TIME: Duration = Duration::from_secs(2);
 const NOTICE_MS: i64 = 2_000;
 /// By how much clocks may be ahead. Nobody waits for one that is further ahead.
 const AHEAD_MS_MAX: i64 = 5_000;
-
-/// Now, by the clock that only goes forward, and by the one on the wall.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ClockReading {
-    pub(crate) instant: Instant,
-    pub(crate) ms: TimestampMs,
-}
+/// How far ahead a list may begin, also if an earlier leader has planned it. A later start is due to a wrong clock.
+const PLANNED_MS_MAX: i64 = NOTICE_MS + 2 * AHEAD_MS_MAX;
 
 /// What a gateway says of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +47,15 @@ pub(crate) struct SignOfLife {
     pub(crate) leaves: bool,
     /// How much it lacks of the jobs that Kubernetes objects define.
     pub(crate) missing: u32,
+    /// It is sick, or its clock differs from the time of most nodes.
+    pub(crate) is_unfit: bool,
+}
+
+/// Why a gateway is worse at scraping than others. Only those with the least get targets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Deficit {
+    is_unfit: bool,
+    missing: u32,
 }
 
 /// The gateways that have enlisted since this node came to lead.
@@ -106,8 +112,8 @@ impl LiveGateways {
         schedule: &ScraperSchedule,
         now: ClockReading,
     ) -> Vec<ScraperList> {
-        let missing_min = self.missing_min(schedule, now.instant);
-        let stands_by = |heard: &Heard| heard.sign.missing > missing_min;
+        let deficit_min = self.deficit_min(schedule, now.instant);
+        let stands_by = |heard: &Heard| heard.deficit() > deficit_min;
         let staying = self.gateways.values().filter(|it| it.stays(now.instant) && !stands_by(it));
         let staying: BTreeSet<&Arc<str>> = staying.map(|heard| &heard.sign.name).collect();
         // Nobody could take anything over.
@@ -116,6 +122,9 @@ impl LiveGateways {
         }
         let lists = schedule.since(now.ms);
         let Some(last) = lists.last() else { return vec![list(now.ms, &staying)] };
+        if last.from_ms > now.ms.saturating_add(PLANNED_MS_MAX) {
+            return vec![list(now.ms, &last.names().collect())];
+        }
         let is_lost = |name: &&Arc<str>| self.is_lost(name, now.instant);
         if lists.iter().any(|list| list.names().any(|name| is_lost(&name))) {
             let without = |known: &Arc<ScraperList>| {
@@ -159,14 +168,14 @@ impl LiveGateways {
         self.gateways.values().map(|heard| &heard.sign).filter(|sign| !sign.leaves)
     }
 
-    /// The least that a gateway lacks. A listed one that a new leader has not heard yet may lack nothing.
-    fn missing_min(&self, schedule: &ScraperSchedule, now: Instant) -> u32 {
+    /// The least deficit of a gateway. A listed one that a new leader has not heard yet may have none.
+    fn deficit_min(&self, schedule: &ScraperSchedule, now: Instant) -> Deficit {
         let mut listed = schedule.lists.last().into_iter().flat_map(|list| list.names());
         if listed.any(|name| !self.gateways.contains_key(name) && !self.is_lost(name, now)) {
-            return 0;
+            return Deficit::default();
         }
         let staying = self.gateways.values().filter(|heard| heard.stays(now));
-        staying.map(|heard| heard.sign.missing).min().unwrap_or(0)
+        staying.map(Heard::deficit).min().unwrap_or_default()
     }
 
     fn is_lost(&self, name: &str, now: Instant) -> bool {
@@ -181,6 +190,10 @@ impl LiveGateways {
 }
 
 impl Heard {
+    const fn deficit(&self) -> Deficit {
+        Deficit { is_unfit: self.sign.is_unfit, missing: self.sign.missing }
+    }
+
     fn is_silent(&self, now: Instant) -> bool {
         now - self.at >= SILENCE_MAX
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use chassis::grpc;
 use cluster::client::{ScraperRegistry, not_leader};
+use cluster::clock::ClockVerdict;
 use futures::stream::{self, BoxStream, StreamExt};
 use model::{Failure, FailureKind};
 use proto::questions::{AskReply, AskRequest, Question};
@@ -14,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::live::{ClockReading, LiveGateways, RETURN_TIME, SignOfLife};
+use super::live::{LiveGateways, RETURN_TIME, SignOfLife};
 use super::{Enlisted, EnlistedGateways};
 use crate::coordination::questions::ANSWER_TIMEOUT;
 use crate::meta::access::MetaAccess;
@@ -65,17 +66,14 @@ impl MetaScrapers {
         Err(not_leader(self.meta.group.leader_node()))
     }
 
-    fn now(&self) -> ClockReading {
-        ClockReading { instant: Instant::now(), ms: self.meta.clock.now_ms() }
-    }
-
     /// What a gateway is told that has said something.
     fn hear(&self, request: pb::EnlistRequest) -> Result<pb::EnlistReply, Status> {
         self.check(&request.cluster)?;
-        let now = self.now();
+        let now = self.meta.clock.read_agreed();
         let schedule = self.meta.group.machine().scrapers();
         let mut enlisted = self.gateways.enlisted.lock();
         let Enlisted { live, obstacle } = &mut *enlisted;
+        let is_clock_wrong = self.meta.clock.verdict(request.clock_ms) == ClockVerdict::Wrong;
         let sign = SignOfLife {
             name: request.name.into(),
             jobs: request.jobs,
@@ -83,6 +81,7 @@ impl MetaScrapers {
             version: request.version,
             leaves: request.leaves,
             missing: request.missing,
+            is_unfit: request.is_unfit || is_clock_wrong || self.meta.fitness.is_sick(request.node),
         };
         if let Some(answer) = request.answer {
             self.gateways.questions.answer(&sign.name, answer);
@@ -95,7 +94,14 @@ impl MetaScrapers {
         let (known_version, known_ms) = live.known();
         let is_released = live.is_released(&name, &schedule, now);
         let obstacle = obstacle.clone();
-        Ok(pb::EnlistReply { known_version, known_ms, is_released, obstacle, question: None })
+        Ok(pb::EnlistReply {
+            known_version,
+            known_ms,
+            is_released,
+            obstacle,
+            is_clock_wrong,
+            question: None,
+        })
     }
 
     /// Takes a gateway in, unless another one has its name.

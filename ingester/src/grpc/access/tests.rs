@@ -103,7 +103,7 @@ async fn call(channel: Channel, method: &str) -> Status {
 async fn call_meta(channel: Channel, method: &str) -> Status {
     let mut meta = MetaClient::new(channel);
     let said = match method {
-        "Meta/Hello" => meta.hello(proto::meta::HelloRequest {}).await.err(),
+        "Meta/Hello" => meta.hello(proto::meta::HelloRequest::default()).await.err(),
         "Meta/Join" => meta.join(proto::meta::JoinRequest::default()).await.err(),
         "Meta/Execute" => meta.execute(proto::meta::ExecuteRequest::default()).await.err(),
         "Meta/Report" => meta.report(proto::meta::ReportRequest::default()).await.err(),

@@ -153,3 +153,23 @@ fn a_node_that_stops_at_any_step_of_a_split_pauses_writes_for_at_most_five_secon
     }
     assert_eq!(failures, [""; 0]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_broken_link_between_two_followers_pauses_writes_for_at_most_five_seconds() {
+    for stage in [Stage::Copying, Stage::Begun, Stage::Forked] {
+        // The new group begins on the first node, so that one must not lead the partition.
+        let mut world = World::led_by(1, 1);
+        let pause = world.interrupt_split(stage, &[Fault::Hold(0, 2)], 1, 1);
+        assert!(pause <= PAUSE_MAX, "{stage:?}: {pause:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_whose_disk_hangs_pauses_writes_for_at_most_five_seconds() {
+    for stage in [Stage::Copying, Stage::Begun, Stage::Forked] {
+        let pause = World::led_by(1, 1).interrupt_split(stage, &[Fault::Hang(2)], 1, 1);
+        assert!(pause <= PAUSE_MAX, "{stage:?}: {pause:?}");
+    }
+}

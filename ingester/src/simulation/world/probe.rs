@@ -146,6 +146,18 @@ impl World<'_> {
         CONSISTENCIES.into_iter().enumerate().map(start).collect()
     }
 
+    /// Starts a read with the consistency of ordinary queries.
+    pub(super) fn start_default_read(&self, probe: &Probe) -> PendingRead {
+        let options = ReadOptions::default();
+        let way = CONSISTENCIES.iter().position(|it| *it == options.consistency).unwrap();
+        let client = probe.client.reading(options).expect("it is a cluster");
+        PendingRead {
+            way,
+            seen: self.history.borrow().seen(),
+            task: probe.runtime.spawn(read(client)),
+        }
+    }
+
     /// Runs the simulation until `reads` are answered, and checks the answers.
     pub(super) fn finish_reads(
         &mut self,

@@ -155,6 +155,7 @@ impl OverviewWatch {
         let mut reports = shared.reports.clone();
         reports.retain(|other, _| !asked.contains(other));
         reports.extend(direct);
+        status.meta.fitness.hear(&reports);
         (basis, Arc::new(assemble(node, &machine.table(), &reports)))
     }
 
@@ -168,6 +169,7 @@ impl OverviewWatch {
         }
         let table = machine.table();
         let reports = ask_all(status, false).await;
+        status.meta.fitness.hear(&reports);
         // The voters distinguish an election from a lost meta group.
         let meta_voters = status.meta.group.members().voters.into_values().collect();
         let overview = Overview { meta_voters, ..assemble(status.health.node, &table, &reports) };

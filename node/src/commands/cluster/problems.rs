@@ -79,12 +79,13 @@ fn stops_archiving(problem: &ProblemOverview) -> bool {
 
 /// The other problems. A rolling restart need not wait for them, and may be their remedy.
 pub(super) fn others(overview: &Overview) -> Vec<String> {
-    lines(
-        overview
-            .problems
-            .iter()
-            .filter(|it| !is_of_availability(it, overview) && !stops_archiving(it)),
-    )
+    // A wrong clock has a line of its own, with the difference.
+    let is_repeated = |problem: &ProblemOverview| {
+        let mut wrong_clocks = overview.nodes.iter().filter(|node| node.clock_ahead_s.is_some());
+        problem.is(ProblemKind::NodeUnfit) && wrong_clocks.any(|node| problem.is_of_node(node.node))
+    };
+    let problems = overview.problems.iter().filter(|it| !is_repeated(it));
+    lines(problems.filter(|it| !is_of_availability(it, overview) && !stops_archiving(it)))
 }
 
 fn is_of_availability(problem: &ProblemOverview, overview: &Overview) -> bool {

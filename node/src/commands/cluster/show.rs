@@ -91,7 +91,7 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
             let (id, seconds) = (node.node, ahead_s.unsigned_abs());
             let side = if ahead_s < 0 { "behind" } else { "ahead of" };
             lines.push(format!(
-                "the clock of node {id} is {seconds} s {side} most others; the node leads no partitions until \
+                "the clock of node {id} is {seconds} s {side} most others; other nodes do its work until \
                  the clock is corrected; synchronize it with NTP"
             ));
         }

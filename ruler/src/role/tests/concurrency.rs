@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use chassis::problems::ProblemKind;
+
 use crate::config::Config;
 use crate::offload::INLINE_ITEMS_MAX;
 use crate::rules::turns::PENDING_RESULTS_MAX;
@@ -30,6 +32,18 @@ async fn a_limited_number_of_rules_wait_for_their_writes_without_delaying_others
     let expected = PENDING_RESULTS_MAX + 2 * Config::default().evaluations_max;
     assert_eq!(concurrent_writes("record", "rule").await, expected);
     assert_eq!(concurrent_writes("alert", "firing").await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn skipped_evaluations_are_a_problem_until_the_group_is_fast_again() {
+    let site =
+        RulerSite::start("groups: [{name: g, interval: 2s, rules: [{record: r, expr: up}]}]");
+    site.samples.add("up a", 0, 900, 1.0);
+    for (write_s, until_s, expected) in [(3, 200, false), (5, 300, true), (1, 320, false)] {
+        *site.samples.write_delay.lock() = Some(Duration::from_secs(write_s));
+        site.at(until_s).await;
+        assert_eq!(site.parts.context.problems.has(ProblemKind::EvaluationsSkipped), expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -72,9 +72,12 @@ async fn sent(site: &RulerSite, name: &str, from_s: u64, until_s: u64) -> Vec<(u
 
 #[tokio::test(start_paused = true)]
 async fn an_outage_delays_no_alert_and_keeps_firing_ones_until_one_lookback_after_it() {
-    for cause in
-        [ProblemKind::WritesRefused, ProblemKind::QuorumLost, ProblemKind::RestoreInProgress]
-    {
+    for cause in [
+        ProblemKind::WritesRefused,
+        ProblemKind::QuorumLost,
+        ProblemKind::QuorumUnreachable,
+        ProblemKind::RestoreInProgress,
+    ] {
         let site = before_the_outage().await;
         site.set_problem(cause, true);
         // Another partition still takes writes.

@@ -12,6 +12,8 @@ use promql::fragment::Fragment;
 use proto::questions::{AskReply, AskRequest, Question};
 use tokio::sync::mpsc::{self, Receiver};
 
+use tokio::time::Instant;
+
 use super::*;
 use crate::client::name_clash::CLASH_TIME;
 use crate::client::node::{IndexAnswer, IndexQuery, IngesterNode, NodeError, ReadScope};
@@ -171,6 +173,25 @@ async fn a_lease_is_fresh_for_two_seconds_after_the_last_renewal_that_was_answer
     tokio::time::sleep_until(sent + FRESH_TIME).await;
     assert!(!ruler.is_fresh(), "the second renewal has no answer yet");
     assert_eq!(ruler.units().borrow().len(), 1, "whoever has them now is not known here");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_is_not_fresh_after_the_clock_is_set_until_the_leader_has_seen_the_new_time() {
+    for set_ms in [-60_000, 60_000] {
+        let clock = Arc::new(ManualClock::new(0));
+        let context = Context::new(Arc::<ManualClock>::clone(&clock));
+        let (ruler, mut conversations) = start_in(&context, Arc::default());
+        let mut leader = conversations.recv().await.unwrap();
+        assert_eq!(leader.hear().await.clock_ms, Some(0));
+        clock.set(set_ms);
+        leader.say(pb::LeaseReply { number: 1, ..pb::LeaseReply::default() }).await;
+        assert!(!ruler.is_fresh());
+        assert_eq!(leader.hear().await.clock_ms, Some(set_ms));
+        let clock = ClockVerdict::Wrong.into();
+        leader.say(pb::LeaseReply { number: 2, clock, ..pb::LeaseReply::default() }).await;
+        assert!(ruler.is_fresh());
+        assert_eq!(ruler.clock(), ClockVerdict::Wrong);
+    }
 }
 
 /// How often a ruler with units of these terms renews its lease in five seconds. It has to stay fresh.

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use chassis::problems::ProblemKind;
 use cluster::client::RulerMembership;
+use cluster::clock::ClockVerdict;
 use cluster::records::{
     Fence, RecordEvent, RecordRefusal, RecordWrite, RecordWriteError, Records, RulerLease,
 };
@@ -129,6 +131,40 @@ async fn records_and_owners_outlive_the_node_that_leads_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn the_ruler_of_a_node_with_a_wrong_clock_has_no_units_until_it_is_right() {
+    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let peers = free_addresses(3);
+    let start = |at: usize| Node::start(folders[at].path(), Node::settings(&peers, &peers[at]));
+    let nodes = futures::future::join_all((0..3).map(start)).await;
+    until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
+    for unit in 0..UNITS {
+        nodes[0].ingester.records().write(put(&format!("unit/rules/{unit}"), None)).await.unwrap();
+    }
+    let names = ["a", "b", "c"].into_iter();
+    let rulers: Vec<_> = names.zip(&nodes).map(|(name, node)| Ruler::start(name, node)).collect();
+    until_shared(&rulers, 3).await;
+    let leads = |node: &Node| {
+        node.ingester.partitions().iter().any(|local| local.id.0 == 0 && local.group.leads())
+    };
+    let leader = nodes.iter().position(leads).unwrap();
+    for (wrong, ahead_ms) in [(leader, 7 * 86_400_000), ((leader + 1) % 3, -120_000)] {
+        let is_unfit = || nodes[wrong].context.problems.has(ProblemKind::NodeUnfit);
+        nodes[wrong].clock.set(NOW_MS + ahead_ms);
+        until("the other rulers have all units", || {
+            assert_eq!(rulers[wrong].units(), Units::new());
+            shared(&rulers).is_some() && is_unfit()
+        })
+        .await;
+        nodes[wrong].clock.set(NOW_MS);
+        until_shared(&rulers, 3).await;
+        until("the end of the problem", || !is_unfit()).await;
+    }
+    futures::future::join_all(rulers.into_iter().map(Ruler::die)).await;
+    futures::future::join_all(nodes.into_iter().map(Node::stop)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn usage_is_stored_once_all_nodes_record_it_and_prevents_no_downgrade() {
     let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let peers = free_addresses(3);
@@ -150,4 +186,14 @@ async fn usage_is_stored_once_all_nodes_record_it_and_prevents_no_downgrade() {
     for node in nodes {
         node.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_clock_of_a_single_node_is_always_right() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(folder.path(), ClusterConfig::default()).await;
+    let ruler = Ruler::start("a", &node);
+    until("a verdict", || ruler.membership.clock() == ClockVerdict::Right).await;
+    ruler.die().await;
+    node.stop().await;
 }

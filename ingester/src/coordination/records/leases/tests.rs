@@ -41,6 +41,8 @@ struct SimulatedRuler {
     units: Units,
     fresh_until: Option<Instant>,
     leaves: bool,
+    is_unfit: bool,
+    clock: ClockVerdict,
 }
 
 struct Request {
@@ -77,6 +79,8 @@ enum Step {
     Restart(usize),
     /// A ruler stops in order.
     Leave(usize),
+    /// A ruler's clock gets another verdict.
+    SetClock(usize, ClockVerdict),
 }
 
 impl World {
@@ -149,6 +153,7 @@ impl World {
                 let run = self.rulers[*ruler].run + 1;
                 self.rulers[*ruler] = SimulatedRuler { run, ..SimulatedRuler::default() };
             }
+            Step::SetClock(at, verdict) => self.rulers[*at].clock = *verdict,
             Step::Leave(ruler) => {
                 let ruler = &mut self.rulers[*ruler];
                 (ruler.leaves, ruler.fresh_until) = (true, None);
@@ -167,6 +172,8 @@ impl World {
             run: ruler.run,
             known_list: ruler.known_list,
             leaves: ruler.leaves,
+            is_unfit: ruler.is_unfit,
+            clock: ruler.clock,
         };
         let (leader, sent) = (self.leader, self.now);
         self.requests.push_back(Request { ruler: at, leader, sent, sign });
@@ -234,6 +241,8 @@ fn step() -> impl Strategy<Value = Step> {
         1 => proptest::bool::ANY.prop_map(Step::Elect),
         1 => ruler().prop_map(Step::Restart),
         1 => ruler().prop_map(Step::Leave),
+        1 => ruler().prop_map(|at| Step::SetClock(at, ClockVerdict::Wrong)),
+        1 => ruler().prop_map(|at| Step::SetClock(at, ClockVerdict::Right)),
     ]
 }
 
@@ -286,6 +295,29 @@ fn rulers_share_the_units_and_take_over_from_those_that_go() {
 }
 
 #[test]
+fn a_ruler_that_is_sick_or_has_a_wrong_clock_has_units_only_if_no_ruler_is_fit() {
+    let mut world = World::new(2);
+    world.calm_down();
+    let balanced = shares(&world);
+    world.take(&Step::SetClock(0, ClockVerdict::Unknown));
+    world.calm_down();
+    assert_eq!(shares(&world), balanced);
+    world.take(&Step::SetClock(0, ClockVerdict::Wrong));
+    world.send(0);
+    world.hear();
+    world.deliver();
+    assert_eq!(shares(&world)[0], 0, "the reply that renews its lease has no units");
+    world.calm_down();
+    assert_eq!(shares(&world), [0, UNITS]);
+    world.rulers[1].is_unfit = true;
+    world.calm_down();
+    assert_eq!(shares(&world), balanced);
+    world.take(&Step::SetClock(0, ClockVerdict::Right));
+    world.calm_down();
+    assert_eq!(shares(&world), [UNITS, 0]);
+}
+
+#[test]
 fn the_units_of_a_dead_ruler_wait_for_three_seconds() {
     let mut world = World::new(2);
     world.calm_down();
@@ -308,7 +340,14 @@ fn the_units_of_a_dead_ruler_wait_for_three_seconds() {
 #[test]
 fn a_name_belongs_to_one_process_at_a_time() {
     let (mut leases, table) = (Leases::new(Instant::now(), LEASE_TIME, 7), UnitTable::default());
-    let sign = |run| RulerSign { name: "a".into(), run, known_list: 0, leaves: false };
+    let sign = |run| RulerSign {
+        name: "a".into(),
+        run,
+        known_list: 0,
+        leaves: false,
+        is_unfit: false,
+        clock: ClockVerdict::Right,
+    };
     let begun = Instant::now();
     assert_eq!(leases.hear(sign(1), begun, &table), Ok(true));
     assert_eq!(leases.hear(sign(1), begun, &table), Ok(false));

@@ -86,6 +86,7 @@ impl Gateway {
         }
         let sign = SignOfLife {
             missing: 0,
+            is_unfit: false,
             name: Arc::clone(&self.name),
             jobs: 1,
             clock_ms: START_MS + at_ms + self.ahead_ms,
@@ -194,7 +195,15 @@ proptest! {
 }
 
 fn sign(name: &str, leaves: bool) -> SignOfLife {
-    SignOfLife { name: name.into(), jobs: 1, clock_ms: START_MS, version: 9, leaves, missing: 0 }
+    SignOfLife {
+        name: name.into(),
+        jobs: 1,
+        clock_ms: START_MS,
+        version: 9,
+        leaves,
+        missing: 0,
+        is_unfit: false,
+    }
 }
 
 fn names(lists: &[ScraperList]) -> Vec<String> {
@@ -257,4 +266,27 @@ fn only_the_gateways_that_lack_the_least_get_targets() {
     assert_eq!(next(&[("a", 0), ("b", 0), ("c", 1)]), None);
     assert_eq!(next(&[("a", 6), ("b", 6), ("c", 6)]).as_deref(), Some("abc"));
     assert_eq!(next(&[("c", 6)]), None, "the listed gateways may still return");
+}
+
+/// The next lists, if gateways a and b are listed from `from_ms` after the start, and are as `unfit`.
+fn next_lists_of_two(from_ms: i64, unfit: [bool; 2]) -> Vec<String> {
+    let now = ClockReading { instant: Instant::now(), ms: START_MS };
+    let listed = ScraperList::new(START_MS + from_ms, vec!["a".into(), "b".into()]);
+    let mut live = LiveGateways::new(now.instant, RETURN_TIME);
+    for (name, is_unfit) in ["a", "b"].into_iter().zip(unfit) {
+        live.hear(SignOfLife { is_unfit, ..sign(name, false) }, now);
+    }
+    names(&live.next_lists(&ScraperSchedule { lists: vec![Arc::new(listed)] }, now))
+}
+
+#[test]
+fn a_list_that_was_planned_before_the_clock_was_set_back_begins_now() {
+    assert_eq!(next_lists_of_two(7_200_000, [false; 2]), ["0 a b"]);
+    assert_eq!(next_lists_of_two(NOTICE_MS + AHEAD_MS_MAX, [false; 2]), [""; 0]);
+}
+
+#[test]
+fn an_unfit_gateway_stands_by_unless_all_are_unfit() {
+    assert_eq!(next_lists_of_two(0, [true, false]), ["2000 b"]);
+    assert_eq!(next_lists_of_two(0, [true, true]), [""; 0]);
 }

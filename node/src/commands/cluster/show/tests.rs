@@ -210,7 +210,7 @@ fn a_clock_that_is_wrong_is_named() {
     let mut overview = overview();
     overview.nodes.truncate(1);
     overview.nodes[0].clock_ahead_s = Some(-540);
-    let text = "the clock of node 1 is 540 s behind most others; the node leads no partitions until \
+    let text = "the clock of node 1 is 540 s behind most others; other nodes do its work until \
          the clock is corrected; synchronize it with NTP";
     assert_eq!(amiss(&overview)[0], text);
 }
