@@ -9,6 +9,7 @@
  *   cramped       nothing can be written to a file in a folder `state`
  *   archive_full  nothing can be written to a file in a folder `archive`
  *   low           volumes report no free space, and still take writes; needs VARVE_TEST_STATFS
+ *   step          the clock is set by VARVE_TEST_STEP_S seconds
  *
  * With VARVE_TEST_LIE set, fdatasync says that the disk has everything without asking it: the node then acks
  * what is not synced, which is a mistake that tests have to find. VARVE_TEST_SKEW_S sets the node's clock
@@ -40,6 +41,7 @@ static ssize_t (*real_pwrite)(int, const void *, size_t, off_t);
 static const char *faults;
 static int lies;
 static long skew_s;
+static long step_s;
 
 static void find(void) {
     if (real_write) {
@@ -55,6 +57,8 @@ static void find(void) {
     lies = getenv("VARVE_TEST_LIE") != NULL;
     const char *skew = getenv("VARVE_TEST_SKEW_S");
     skew_s = skew ? atol(skew) : 0;
+    const char *step = getenv("VARVE_TEST_STEP_S");
+    step_s = step ? atol(step) : 0;
 }
 
 static int is_on(const char *fault) {
@@ -188,7 +192,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
     find();
     int outcome = real_clock_gettime(clock, now);
     if (outcome == 0 && clock == CLOCK_REALTIME) {
-        now->tv_sec += skew_s;
+        now->tv_sec += skew_s + (step_s && is_on("step") ? step_s : 0);
     }
     return outcome;
 }

@@ -72,6 +72,7 @@ pub mod served;
 pub mod server;
 pub mod shim;
 mod shipped;
+pub mod sick;
 pub mod small_load;
 pub mod snappy;
 pub mod splits;

@@ -30,6 +30,7 @@ use loadtest::promqltest::SuiteArgs;
 use loadtest::qualification::{SoakArgs, UpgradeArgs};
 use loadtest::ranges::RangesArgs;
 use loadtest::scrape::ScrapeArgs;
+use loadtest::sick::SickArgs;
 use loadtest::template::Compression;
 use loadtest::verify::{VerifyReport, verify};
 use loadtest::year::YearArgs;
@@ -64,6 +65,8 @@ enum Command {
     Soak(SoakArgs),
     /// Compare notifications with those of Prometheus and Alertmanager, through outages, limits and other conditions.
     Alerts(AlertCampaignArgs),
+    /// Make one node sick or break one link, and check that the others still write, answer and page.
+    Sick(SickArgs),
     /// Compare Grafana's queries over an archived year with Prometheus.
     Year(YearArgs),
     /// Compare the shipped dashboards over two downsampled years with a Prometheus that has the raw samples.
@@ -185,6 +188,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Upgrade(args) => args.run(&mut out).map(verdict),
         Command::Soak(args) => args.run(&mut out).map(verdict),
         Command::Alerts(args) => args.run(&mut out).map(verdict),
+        Command::Sick(args) => args.run(&mut out).map(verdict),
         Command::Year(args) => args.run(&mut out).map(verdict),
         Command::OldGraphs(args) => args.run(&mut out).map(verdict),
         Command::Stores(args) => args.run(&mut out).map(verdict),

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::build::{self, Cargo};
 use crate::loadtest::{DASHBOARDS, FLASK, Forwarded, STORES, VARVE, WEED, WRITER, dev, shipped};
-use crate::machine::{self, PEERS, SCRAPED};
+use crate::machine::{self, PACKET_FAULTS, PEERS, SCRAPED};
 use crate::process::succeed;
 use crate::simulate::Simulate;
 use crate::suite::measurements::{Migration, Operator};
@@ -43,6 +43,8 @@ pub(crate) enum Campaign {
     Retention,
     /// Compare notifications with those of Prometheus and Alertmanager, through outages.
     Alerts(Forwarded),
+    /// Make one node sick or break one link, and check that the others still write, answer and page.
+    Sick(Forwarded),
     /// Compare scraped samples with Prometheus, or fail one of three scraping nodes.
     Scrape(Forwarded),
     /// Compare targets and rules with those of the Prometheus Operator.
@@ -89,6 +91,7 @@ impl Campaign {
             }
             Self::Soak(args) => (shipped("soak", &[WEED, VARVE]), args),
             Self::Alerts(args) => (shipped("alerts", &[VARVE]), args),
+            Self::Sick(args) => (shipped("sick", &[VARVE]).needs(PACKET_FAULTS), args),
             Self::Scrape(args) => (shipped("scrape", &[FLASK, VARVE]).needs(SCRAPED), args),
             Self::Year(args) => (shipped("year", &[WEED, VARVE, WRITER]).needs(PEERS), args),
             Self::OldGraphs(args) => (dev("old-graphs", &[VARVE, DASHBOARDS]).needs(PEERS), args),

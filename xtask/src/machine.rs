@@ -75,6 +75,12 @@ pub(crate) const KUBERNETES: &[Need] = &[
 pub(crate) const CONTAINERS: &[Need] =
     &[need("iproute2", "sets up the engine's network namespace", Sign::Program("ip"))];
 
+/// What drops and delays packets in a network namespace.
+pub(crate) const PACKET_FAULTS: &[Need] = &[
+    need("iproute2", "slows a link down", Sign::Program("tc")),
+    need("iptables", "drops packets", Sign::Program("iptables")),
+];
+
 /// The installer of JavaScript packages.
 pub(crate) const NPM: &[Need] =
     &[need("npm", "installs JavaScript packages", Sign::Program("npm"))];
