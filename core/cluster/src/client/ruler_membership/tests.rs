@@ -191,6 +191,7 @@ async fn a_lease_is_not_fresh_after_the_clock_is_set_until_the_leader_has_seen_t
         leader.say(pb::LeaseReply { number: 2, clock, ..pb::LeaseReply::default() }).await;
         assert!(ruler.is_fresh());
         assert_eq!(ruler.clock(), ClockVerdict::Wrong);
+        context.tasks.drain(Duration::from_secs(5)).await.unwrap();
     }
 }
 
