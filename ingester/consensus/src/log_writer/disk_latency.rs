@@ -131,7 +131,8 @@ impl DiskLatency {
     }
 
     /// For how long the sync has been under way that has not ended.
-    pub(crate) fn under_way(&self, now: Instant) -> Duration {
+    #[must_use]
+    pub fn under_way(&self, now: Instant) -> Duration {
         self.0.lock().began.map_or(Duration::ZERO, |began| now - began)
     }
 }

@@ -142,7 +142,10 @@ pub(crate) fn progress(new: PartitionId, status: &NodeStatus, disk: &DiskLatency
         return None;
     }
     let Some(LocalPartition { group, .. }) = status.replica(new) else { return Some(0) };
-    let waits = if group.id().partition == new.0 {
+    let waits = if disk.under_way(Instant::now()) >= SLOW_SYNC {
+        // A checkpoint waits for the log.
+        false
+    } else if group.id().partition == new.0 {
         let epoch = status.meta.group.machine().with_table(|table| table.ownership_epoch(new));
         group.machine().ownership_epoch() >= epoch
     } else {

@@ -23,8 +23,8 @@ const RULERS: [&str; 2] = ["ruler-0", "ruler-1"];
 const ROUNDS: usize = 4;
 /// How long the rulers count nothing before half of these.
 const IDLE: Duration = Duration::from_secs(2);
-/// Until a connection that has lost messages is replaced: turmoil retransmits nothing.
-const RECONNECT: Duration = Duration::from_secs(6);
+/// Until a connection that has lost messages is replaced, because turmoil retransmits nothing, and the leadership has returned.
+const RECONNECT: Duration = Duration::from_secs(10);
 
 /// Has rulers share units while nodes fail. Returns the longest time in which some unit was not counted.
 ///
