@@ -185,7 +185,7 @@ impl HealthMonitor {
             let is_waiting = awaited.is_some() || self.verdict.lacks_quorum();
             let displaced = || self.displaced.clone();
             let unready = forgotten.or_else(displaced).or_else(|| self.suspension());
-            self.publish(unready.or(awaited).or_else(|| self.verdict.cut_off()));
+            self.publish(unready.or(awaited).or_else(|| self.cut_off()));
             self.note_fitness();
             let interval = if is_waiting { WAITING_INTERVAL } else { INTERVAL };
             match &self.source {
@@ -238,7 +238,8 @@ impl HealthMonitor {
         let own_lease = *health.archive.lease.lock();
         let leases = if overview.nodes.len() == 1 { own_lease } else { overview.leases() };
         self.verdict.note_leases(leases, &overview);
-        let is_confirmed = self.second_opinion.confirms_quorum() || meta.fitness.has_slow_link();
+        let is_unreliable = meta.fitness.has_slow_link() && !self.second_opinion.is_denied;
+        let is_confirmed = self.second_opinion.confirms_quorum() || is_unreliable;
         self.verdict.note_cluster(&overview, is_confirmed);
         if self.verdict.has_lacked_for(ELECTION_TIME) {
             self.second_opinion.update(&overview, &meta.transport).await;
@@ -294,12 +295,17 @@ impl HealthMonitor {
         }
     }
 
+    /// Why this node cannot serve, if another one confirms that it can.
+    fn cut_off(&self) -> Option<String> {
+        self.verdict.cut_off().filter(|_| self.second_opinion.confirms_quorum())
+    }
+
     /// Reports the faults that this process has found, and whether others should do its work.
     fn note_fitness(&self) {
         let Some((fitness, _)) = self.source.links() else { return };
         let judgment = fitness.judgment();
         let found = fitness.found().into_iter().find_map(|fault| judgment.message(fault));
-        let unable = self.verdict.cut_off().or_else(|| self.stalls.message());
+        let unable = self.cut_off().or_else(|| self.stalls.message());
         let is_unfit = judgment.is_sick(fitness.own()) || unable.is_some();
         self.unfit.report(found.or(unable));
         self.context.is_unfit.store(is_unfit, Ordering::Relaxed);

@@ -15,11 +15,11 @@ const SETTLED_INTERVAL: Duration = Duration::from_secs(10);
 /// How long probes must pass until a suspicion without a verdict ends.
 const SUSPICION: Duration = Duration::from_secs(10);
 /// How long they must pass until a first verdict ends. Each relapse doubles it.
-const HOLD_MIN: Duration = Duration::from_secs(20);
+pub(super) const HOLD_MIN: Duration = Duration::from_secs(20);
 /// Leaves a minute of the promised 15 for the work to move.
-const HOLD_MAX: Duration = Duration::from_mins(14);
+pub(super) const HOLD_MAX: Duration = Duration::from_mins(14);
 /// A later verdict is not a relapse.
-const RELAPSE_MEMORY: Duration = Duration::from_mins(30);
+pub(super) const RELAPSE_MEMORY: Duration = Duration::from_mins(30);
 /// How long a sign of life counts.
 const RUNNING_FOR: Duration = Duration::from_secs(30);
 

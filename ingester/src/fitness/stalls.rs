@@ -1,9 +1,11 @@
-//! Notices that this process keeps standing still. No peer can probe a process without an ingester.
+//! Notices that this process stalls repeatedly. No peer can probe a process without an ingester.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+use super::peer::{HOLD_MAX, HOLD_MIN, RELAPSE_MEMORY};
 
 /// A timer that is this late shows a stall.
 const LATE: Duration = Duration::from_secs(1);
@@ -11,25 +13,38 @@ const LATE: Duration = Duration::from_secs(1);
 const STALLS_MIN: usize = 3;
 const WINDOW: Duration = Duration::from_secs(60);
 
-const MESSAGE: &str = "this process keeps standing still, so others do its work; check its CPU limit, its memory and its machine";
+const MESSAGE: &str = "this process stalls repeatedly, so others do its work; check its CPU limit, its memory and its machine";
 
-/// The ends of the last stalls.
 #[derive(Debug, Default)]
-pub(crate) struct Stalls(VecDeque<Instant>);
+pub(crate) struct Stalls {
+    /// The ends of the last stalls.
+    recent: VecDeque<Instant>,
+    /// When the process last had too many, and for how long it is unfit after that.
+    last: Option<(Instant, Duration)>,
+    is_unfit: bool,
+}
 
 impl Stalls {
     /// Notes that a timer for `due` has fired `now`.
     pub(crate) fn note(&mut self, due: Instant, now: Instant) {
         if now - due >= LATE {
-            self.0.push_front(now);
+            self.recent.retain(|at| now - *at < WINDOW);
+            self.recent.push_back(now);
+            if self.recent.len() >= STALLS_MIN {
+                let hold = match self.last {
+                    Some((_, hold)) if self.is_unfit => hold,
+                    Some((at, hold)) if now - at < RELAPSE_MEMORY => HOLD_MAX.min(2 * hold),
+                    _ => HOLD_MIN,
+                };
+                self.last = Some((now, hold));
+            }
         }
-        self.0.truncate(STALLS_MIN);
-        self.0.retain(|at| now - *at < WINDOW);
+        self.is_unfit = self.last.is_some_and(|(at, hold)| now - at < hold);
     }
 
     /// The message of the problem, if there is one.
     pub(crate) fn message(&self) -> Option<String> {
-        (self.0.len() >= STALLS_MIN).then(|| MESSAGE.to_owned())
+        self.is_unfit.then(|| MESSAGE.to_owned())
     }
 }
 
@@ -38,16 +53,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_stalls_within_a_minute_are_a_problem() {
+    fn three_stalls_within_a_minute_are_a_problem_that_lasts_longer_after_a_relapse() {
         let start = Instant::now();
         let mut stalls = Stalls::default();
         for (at_s, late_s, expected) in [
             (0, 2, false),
-            (10, 0, false),
             (20, 2, false),
             (30, 2, true),
             (50, 0, true),
-            (70, 0, false),
+            (55, 0, false),
+            (60, 2, true),
+            (100, 0, true),
+            (105, 0, false),
         ] {
             let due = start + Duration::from_secs(at_s);
             stalls.note(due, due + Duration::from_secs(late_s));

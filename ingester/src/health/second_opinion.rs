@@ -21,6 +21,8 @@ pub(super) struct SecondOpinion {
     asked_at: Option<Instant>,
     questions: usize,
     confirmed_at: Option<Instant>,
+    /// Whether the last peer that answered also lacked a quorum.
+    pub(super) is_denied: bool,
 }
 
 impl SecondOpinion {
@@ -38,7 +40,8 @@ impl SecondOpinion {
         }
         self.questions += 1;
         if let Some(view) = Box::pin(ask(peers[self.questions % peers.len()], transport)).await {
-            self.confirmed_at = view.has_all_quorums().then(Instant::now);
+            self.is_denied = !view.has_all_quorums();
+            self.confirmed_at = (!self.is_denied).then(Instant::now);
         }
         self.asked_at = Some(Instant::now());
     }

@@ -60,7 +60,7 @@ impl Verdict {
             catch_up_started: None,
             has_warned_of_catch_up: false,
             writes: handle(ProblemKind::WritesRefused),
-            quorum: handle(ProblemKind::QuorumLost).with_grace(QUORUM_GRACE),
+            quorum: handle(ProblemKind::QuorumLost),
             unreachable: handle(ProblemKind::QuorumUnreachable),
             lacking_since: None,
             archive: handle(ProblemKind::ArchiveFailing),
@@ -102,10 +102,11 @@ impl Verdict {
             )
         });
         self.unreachable.report_in(unreachable, partition_ids(concerned));
-        self.quorum.report_in(lost.filter(|_| !is_unreachable), partition_ids(concerned));
+        let is_lost = !is_unreachable && self.has_lacked_for(QUORUM_GRACE);
+        self.quorum.report_in(lost.filter(|_| is_lost), partition_ids(concerned));
     }
 
-    /// Why this node cannot serve although another one can, if that has lasted.
+    /// Why this node cannot reach a quorum that seems to exist, if that has lasted.
     pub(super) fn cut_off(&self) -> Option<String> {
         self.unreachable.message().filter(|_| self.has_lacked_for(CUT_OFF_GRACE))
     }
@@ -169,13 +170,16 @@ impl Verdict {
         let lost = format!(
             "no quorum is reachable, so writes and queries fail: {reason}; start the nodes, or check the network and --cluster.peers"
         );
-        self.quorum.report(Some(lost));
+        self.lacking_since.get_or_insert_with(Instant::now);
+        self.unreachable.clear();
+        self.quorum.report(self.has_lacked_for(QUORUM_GRACE).then_some(lost));
         format!("waiting for a quorum: {reason}")
     }
 
     /// The node was forgotten. Its table is out of date, so its view says nothing about the cluster.
     pub(super) fn note_forgotten(&mut self) {
         self.writes.clear();
+        self.lacking_since = None;
         self.quorum.clear();
         self.unreachable.clear();
         self.series.clear();
@@ -217,8 +221,8 @@ impl Verdict {
     }
 
     /// Whether a quorum is missing, however briefly.
-    pub(super) fn lacks_quorum(&self) -> bool {
-        self.quorum.has_cause() || self.unreachable.has_cause()
+    pub(super) const fn lacks_quorum(&self) -> bool {
+        self.lacking_since.is_some()
     }
 }
 

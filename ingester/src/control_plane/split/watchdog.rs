@@ -149,7 +149,7 @@ pub(crate) fn progress(new: PartitionId, status: &NodeStatus, disk: &DiskLatency
         let epoch = status.meta.group.machine().with_table(|table| table.ownership_epoch(new));
         group.machine().ownership_epoch() >= epoch
     } else {
-        group.has_all()
+        group.has_all() && group.checkpointed_index() != Some(group.machine().applied())
     };
     (!waits).then(|| group.applied_index().unwrap_or_default())
 }

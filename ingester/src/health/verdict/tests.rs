@@ -209,8 +209,7 @@ async fn a_quorum_that_another_node_confirms_is_not_lost() {
         (0, &[0][..], false, None, false),
         (6, &[0], true, Some(ProblemKind::QuorumUnreachable), false),
         (20, &[0], true, Some(ProblemKind::QuorumUnreachable), true),
-        (1, &[0], false, None, false),
-        (5, &[0], false, Some(ProblemKind::QuorumLost), false),
+        (1, &[0], false, Some(ProblemKind::QuorumLost), false),
         (1, &[], true, None, false),
     ] {
         tokio::time::advance(Duration::from_secs(seconds)).await;
