@@ -9,7 +9,7 @@
  *   cramped       nothing can be written to a file in a folder `state`
  *   archive_full  nothing can be written to a file in a folder `archive`
  *   low           volumes report no free space, and still take writes; needs VARVE_TEST_STATFS
- *   step          the clock is set by VARVE_TEST_STEP_S seconds
+ *   step          the clock is shifted by VARVE_TEST_STEP_S seconds
  *
  * With VARVE_TEST_LIE set, fdatasync says that the disk has everything without asking it: the node then acks
  * what is not synced, which is a mistake that tests have to find. VARVE_TEST_SKEW_S sets the node's clock

@@ -20,7 +20,7 @@ pub const LIE: &str = "VARVE_TEST_LIE";
 pub const STATFS: &str = "VARVE_TEST_STATFS";
 /// By how many seconds the clock is wrong.
 pub const SKEW_S: &str = "VARVE_TEST_SKEW_S";
-/// By how many seconds the fault `step` sets the clock.
+/// By how many seconds the fault `step` shifts the clock.
 pub const STEP_S: &str = "VARVE_TEST_STEP_S";
 
 /// Compiles the shim into `folder`; a C compiler is there, since RocksDB needs one.

@@ -13,6 +13,7 @@ use crate::overview::Overview;
 use crate::shim;
 
 pub(super) const CLUSTER_PORT: u16 = 9095;
+const FIRST_WEB_PORT: usize = 9_000;
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Which processes a cluster has, and which of them is the victim.
@@ -46,8 +47,8 @@ pub(super) struct Cluster {
     pub(super) victim: usize,
     /// The other end of a broken link.
     pub(super) other: usize,
-    /// What the status calls the victim, if it is a node.
-    pub(super) victim_name: Option<String>,
+    /// The end of what the status calls the victim.
+    pub(super) victim_name: String,
 }
 
 impl Cluster {
@@ -68,7 +69,7 @@ impl Cluster {
         for at in 0..ingesters + fronts {
             let own = folder.join(format!("process-{at}"));
             fs::create_dir_all(&own)?;
-            let web = format!("127.0.0.1:{}", 9_000 + at);
+            let web = format!("127.0.0.1:{}", FIRST_WEB_PORT + at);
             let serves = fronts == 0 || at >= ingesters;
             let mut command = Command::new(varve);
             command.args(["run", "--insecure-internal", "--cluster.peers", &peers]);
@@ -105,13 +106,15 @@ impl Cluster {
             (0..ingesters).find(|at| address(*at) == leader.address).context("find the leader")?;
         let other = if fronts > 0 { ingesters } else { (leads + 1) % ingesters };
         Ok(match layout {
-            Layout::Front => Self { members, victim: other, other: leads, victim_name: None },
-            _ => Self {
+            Layout::Front => Self {
                 members,
-                victim: leads,
-                other,
-                victim_name: Some(format!("node {}", leader.node)),
+                victim: other,
+                other: leads,
+                victim_name: format!(":{}", FIRST_WEB_PORT + other),
             },
+            _ => {
+                Self { members, victim: leads, other, victim_name: format!("node {}", leader.node) }
+            }
         })
     }
 

@@ -92,7 +92,7 @@ impl Fault {
         }
     }
 
-    /// Keeps the fault up, when it has lasted for `elapsed`.
+    /// Sustains the fault, when it has lasted for `elapsed`.
     pub(super) fn sustain(self, cluster: &Cluster, elapsed: Duration) -> anyhow::Result<()> {
         if self != Self::StandsStill {
             return Ok(());

@@ -1,6 +1,6 @@
 //! The writes and queries of a trial through one healthy process.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -20,7 +20,7 @@ pub(super) struct Requests {
     timeout: Duration,
 }
 
-/// The rules read these series, whose value is 1 during the incident. They reach all partitions.
+/// The rules read these series, whose value is the number of incidents. They reach all partitions.
 pub(super) const SMALL: Requests = Requests {
     metric: "small",
     series: 40,
@@ -38,7 +38,8 @@ pub(super) const LARGE: Requests = Requests {
 /// What all senders follow.
 #[derive(Debug, Default)]
 pub(super) struct Switches {
-    pub(super) is_incident: AtomicBool,
+    /// How many incidents have begun.
+    pub(super) incidents: AtomicU8,
     pub(super) is_over: AtomicBool,
 }
 
@@ -49,7 +50,7 @@ impl Requests {
         let mut failures = Vec::new();
         while !switches.is_over.load(Ordering::Relaxed) {
             let began_ms = now_ms();
-            let value = f64::from(u8::from(switches.is_incident.load(Ordering::Relaxed)));
+            let value = f64::from(switches.incidents.load(Ordering::Relaxed));
             if let Err(error) = self.write_and_read(&client, url, began_ms, value) {
                 failures.push((began_ms, format!("{} request to {url}: {error:#}", self.metric)));
             }

@@ -86,12 +86,13 @@ pub(super) fn run(
 
 impl Trial {
     fn inject(&self, switches: &Switches) -> anyhow::Result<Times> {
-        let has_paged =
-            || (0..GROUPS).all(|group| !self.sent(&format!("Standing{group}")).is_empty());
-        ensure!(await_true(START_TIMEOUT, has_paged), "the standing alerts were not sent");
+        ensure!(
+            await_true(START_TIMEOUT, || self.have_all_paged("Standing")),
+            "the standing alerts were not sent"
+        );
         let began = now_ms();
         self.fault.begin(&self.cluster)?;
-        switches.is_incident.store(true, Ordering::Relaxed);
+        switches.incidents.store(1, Ordering::Relaxed);
         let named = thread::scope(|scope| {
             // The status can take seconds, which must not change the rhythm of the fault.
             let named = scope.spawn(|| self.await_report(began));
@@ -109,37 +110,57 @@ impl Trial {
         let has_returned = || {
             pause(Duration::from_secs(1));
             Overview::ask(&client).is_ok_and(|it| it.is_balanced())
-                && self.problem().is_ok_and(|it| it.is_none())
+                && self.problems().is_ok_and(|it| it.is_empty())
         };
         ensure!(await_true(RETURN_TIMEOUT, has_returned), "the work has not returned");
-        Ok(Times { began, named, repaired, returned: now_ms() })
+        let returned = now_ms();
+        switches.incidents.store(2, Ordering::Relaxed);
+        let has_paged = await_true(Duration::from_millis(PAGE_MS_MAX.unsigned_abs()), || {
+            self.have_all_paged("Later")
+        });
+        ensure!(has_paged, "an incident after the repair has not paged");
+        Ok(Times { began, named, repaired, returned })
     }
 
     /// Returns when the status has named the victim, and the built-in alert was sent.
     fn await_report(&self, began_ms: i64) -> anyhow::Result<i64> {
-        let name = self.cluster.victim_name.as_deref().unwrap_or("ruler");
         loop {
-            let problem = self.problem().ok().flatten();
+            let problems = self.problems().unwrap_or_default();
             let is_sent = !self.sent("VarveNodeUnfit").is_empty();
-            if is_sent && problem.as_ref().is_some_and(|text| text.contains(name)) {
+            if is_sent && problems.iter().any(|problem| self.names_victim(problem)) {
                 return Ok(now_ms());
             }
             ensure!(
                 now_ms() < began_ms + REPORT_MS_MAX,
-                "{name} is not reported: the problem is {problem:?}, alert sent: {is_sent}"
+                "the victim is not reported in {problems:?}; alert sent: {is_sent}"
             );
             pause(Duration::from_secs(2));
         }
     }
 
-    /// The problems of the kind `node_unfit`, as text.
-    fn problem(&self) -> anyhow::Result<Option<String>> {
+    /// Whether `problem` is about the victim, and of the right kind.
+    fn names_victim(&self, problem: &Value) -> bool {
+        let name = &self.cluster.victim_name;
+        let message = problem["message"].as_str().unwrap_or_default();
+        if self.fault.is_of_link() {
+            return message.starts_with("the link") && message.contains(name);
+        }
+        let is_own = problem["process"].as_str().is_some_and(|process| process.ends_with(name));
+        message.starts_with(name)
+            || is_own && ["its ", "this process "].iter().any(|it| message.starts_with(it))
+    }
+
+    /// The problems of the kind `node_unfit`.
+    fn problems(&self) -> anyhow::Result<Vec<Value>> {
         let client = QueryClient::with_timeout(&self.cluster.observer().url, STATUS_TIMEOUT);
         let status: Value = client.data("/api/v1/status/cluster", &[])?;
         let problems = status["problems"].as_array().into_iter().flatten();
-        let text: String =
-            problems.filter(|it| it["kind"] == "node_unfit").map(Value::to_string).collect();
-        Ok(Some(text).filter(|text| !text.is_empty()))
+        Ok(problems.filter(|it| it["kind"] == "node_unfit").cloned().collect())
+    }
+
+    /// Whether the alert `name` of each group was sent.
+    fn have_all_paged(&self, name: &str) -> bool {
+        (0..GROUPS).all(|group| !self.sent(&format!("{name}{group}")).is_empty())
     }
 
     /// The times of the notifications about `alert`.
@@ -149,8 +170,7 @@ impl Trial {
     }
 
     fn judge(&self, times: &Times, failures: &[(i64, String)]) -> anyhow::Result<String> {
-        let during =
-            failures.iter().filter(|(at_ms, _)| (times.began..times.repaired).contains(at_ms));
+        let during = failures.iter().filter(|(at_ms, _)| *at_ms >= times.began);
         let mut outage_ms = 0;
         if let Some((at_ms, error)) = during.max() {
             outage_ms = at_ms - times.began;
@@ -175,7 +195,9 @@ impl Trial {
             let name = notification.body["groupLabels"]["alertname"].as_str().unwrap_or_default();
             let is_resolved = notification.alerts("resolved").next().is_some();
             ensure!(!is_resolved || name.starts_with("Varve"), "{name} was resolved");
-            ensure!(!["Silenced", "VarveQuorumLost"].contains(&name), "{name} was sent");
+            let is_false =
+                name == "Silenced" || name.starts_with("Varve") && name != "VarveNodeUnfit";
+            ensure!(!is_false, "{name} was sent");
         }
         let seconds = |ms: i64| (ms + 999) / 1_000;
         Ok(format!(
@@ -193,6 +215,7 @@ fn configure(folder: &Path, webhook: &str) -> anyhow::Result<()> {
     for group in 0..GROUPS {
         writeln!(rules, "- name: group{group}\n  rules:")?;
         writeln!(rules, "  - {{alert: Incident{group}, expr: max(small) > 0}}")?;
+        writeln!(rules, "  - {{alert: Later{group}, expr: max(small) > 1}}")?;
         writeln!(rules, "  - {{alert: Standing{group}, expr: count(small) > 0}}")?;
         writeln!(
             rules,
