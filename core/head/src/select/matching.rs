@@ -75,14 +75,14 @@ impl Search {
         Self::within(state, tenant, matchers, u64::MAX).expect("there is no limit")
     }
 
-    /// As [`Search::new`], if [`Search::checks`] are at most `checks_max`, and none of them is expensive.
+    /// As [`Search::new`], if [`Search::checks`] are at most `checks_max`, and none of them may be slow.
     pub(crate) fn quick(
         state: &State,
         tenant: &TenantId,
         matchers: &[Matcher],
         checks_max: u64,
     ) -> Option<Self> {
-        if matchers.iter().any(Matcher::is_expensive) {
+        if matchers.iter().any(Matcher::may_be_slow) {
             return None;
         }
         Self::within(state, tenant, matchers, checks_max).filter(|it| it.checks() <= checks_max)

@@ -13,8 +13,8 @@ use crate::index::PairId;
 use crate::select::matching::{Search, VALUES_PER_CANDIDATE, values_to_inspect};
 use crate::state::State;
 
-/// A small automaton is quick enough for this many values, whatever its expression.
-const LOCKED_VALUES_MAX: u64 = 1_024;
+/// A small automaton is quick enough for values of this total length, whatever its expression.
+const LOCKED_BYTES_MAX: usize = 4 << 10;
 
 /// Matchers that select the same series as `matchers`, but quickly. The caller must not hold the head's lock.
 pub(super) fn prematch<'a>(
@@ -62,9 +62,8 @@ fn values_to_test(
     let index = &state.index;
     let number = index.find_tenant(tenant.as_str())?;
     let name = index.find_name(number, slow.name())?;
-    let is_slow_for = |count: u64| slow.is_expensive() || count > LOCKED_VALUES_MAX;
     let count = values_to_inspect(index, name, slow);
-    if !is_slow_for(count) || state.held(range).is_empty() {
+    if state.held(range).is_empty() {
         return None;
     }
     // The search applies these first. If they leave few series, it tests only the values of those.
@@ -81,14 +80,12 @@ fn values_to_test(
     } else {
         index.pairs_of(name).to_vec()
     };
-    is_slow_for(pairs.len() as u64).then(|| {
-        let mut values = Vec::new();
-        for pair in pairs {
-            values.extend_from_slice(index.value(pair).as_bytes());
-            values.push(SEPARATOR);
-        }
-        values
-    })
+    let mut values = Vec::new();
+    for pair in pairs {
+        values.extend_from_slice(index.value(pair).as_bytes());
+        values.push(SEPARATOR);
+    }
+    (slow.is_expensive() || values.len() > LOCKED_BYTES_MAX).then_some(values)
 }
 
 #[cfg(test)]
@@ -130,6 +127,17 @@ mod tests {
             let count = values.map(|it| it.split(|byte| *byte == SEPARATOR).count() - 1);
             assert_eq!(count, expected, "{why}");
         }
+    }
+
+    #[test]
+    fn one_long_value_is_tested_neither_under_the_lock_nor_in_the_callers_task() {
+        let mut rig = TestHead::new();
+        rig.write(&[(labels(&[("__name__", "m"), ("text", &"ab".repeat(5_000))]), BASE_MS, 0)]);
+        let tenant = TenantId::anonymous();
+        let matchers = [regex("text", ".*a.{30}c.*")];
+        assert!(!matchers[0].is_expensive());
+        assert!(matches!(prematch(&rig.head, &tenant, &matchers, TimeRange::ALL), Cow::Owned(_)));
+        assert!(Search::quick(&rig.head.read(), &tenant, &matchers, u64::MAX).is_none());
     }
 
     #[test]
