@@ -7,6 +7,9 @@ use crate::meter::Meter;
 use crate::op::OpError;
 use crate::roster::{Roster, SharedRoster, labels_bytes};
 
+/// The longest invalid pattern that an error repeats whole.
+const QUOTED_BYTES_MAX: usize = 256;
+
 /// How labels change.
 #[derive(Debug, Clone)]
 pub enum Relabel {
@@ -44,8 +47,11 @@ impl Relabel {
         source: &str,
         pattern: &str,
     ) -> Result<Self, OpError> {
-        let compiled = GoRegex::new(pattern).map_err(|_| {
-            refused(format!("invalid regular expression in label_replace(): {pattern}"))
+        let compiled = GoRegex::new(pattern).map_err(|error| {
+            // Prometheus repeats the pattern. The error has only its start, and the cause.
+            let is_plain = !error.is_too_large && pattern.len() <= QUOTED_BYTES_MAX;
+            let detail = if is_plain { pattern } else { &error.message };
+            refused(format!("invalid regular expression in label_replace(): {detail}"))
         })?;
         check_name("destination", "label_replace", destination)?;
         Ok(Self::Replace {
@@ -184,6 +190,17 @@ mod tests {
         assert!(!applied(&replace, &roster).is_leaving(0));
         let replace = Relabel::replace("b", "n", "a", "x").unwrap();
         assert!(applied(&replace, &roster).is_leaving(0));
+    }
+
+    #[test]
+    fn a_long_or_large_pattern_is_refused_briefly_with_the_cause() {
+        let unclosed = format!("({}", "a".repeat(9_000));
+        for (pattern, cause) in
+            [(&*unclosed, "missing closing )"), (r"(\pL{1,100}x){1,10}", "use fewer")]
+        {
+            let text = Relabel::replace("dst", "", "src", pattern).unwrap_err().to_string();
+            assert!(text.len() < 400 && text.contains(cause), "{text}");
+        }
     }
 
     #[test]
