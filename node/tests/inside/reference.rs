@@ -150,11 +150,12 @@ fn series(name: &str, value: &str) -> Vec<u8> {
     snappy(&request)
 }
 
-/// A field of protobuf with its length, which takes two bytes.
+/// A field of protobuf with its length.
 fn field(number: u8, contents: &[u8]) -> Vec<u8> {
-    let [low, high] = [contents.len() % 128, contents.len() / 128]
-        .map(|part| u8::try_from(part).expect("the contents are short"));
-    [&[number << 3 | 2, low | 0x80, high], contents].concat()
+    let mut bytes = vec![number << 3 | 2];
+    prost::encoding::encode_varint(contents.len() as u64, &mut bytes);
+    bytes.extend_from_slice(contents);
+    bytes
 }
 
 fn get(address: SocketAddr, path: &str) -> String {

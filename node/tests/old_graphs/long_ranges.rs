@@ -87,7 +87,7 @@ fn assert_long_ranges(form: impl FnOnce(&Path, &[(&str, &str)]) -> Vec<Varve>) {
     assert_near(&nodes, "quantile_over_time(0.95, memory[90d])", END_S, 900.0, 0.0);
     assert_near(&nodes, "stddev_over_time(memory[90d])", END_S, 377.12, 0.01);
     assert_near(&nodes, "deriv(used[30d]) * 86400", END_S, 4.63, 0.005);
-    assert_near(&nodes, "predict_linear(used[30d], 90 * 86400)", END_S, 1_602.0, 0.5);
+    assert_near(&nodes, "predict_linear(used[30d], 90 * 86400)", END_S, 1_601.5, 0.01);
 
     let finer = [Tier::Raw, Tier::FiveMinutes, Tier::OneHour].map(|tier| (tier, 2));
     restart_with_retention(&mut nodes, &archive, &finer);
