@@ -118,8 +118,9 @@ impl Round<'_> {
                 return false;
             }
             let leads = state.state.is_leader();
-            let is_alone =
-                leads && state.membership_config.nodes().all(|(member, _)| *member == id.replica);
+            let is_alone = leads
+                && state.membership_config.nodes().all(|(member, _)| *member == id.replica)
+                && !replica.liveness.is_transferring(state.vote.leader_id);
             let is_quiescent = if is_alone {
                 true
             } else if !state.vote.committed {

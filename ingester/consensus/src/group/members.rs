@@ -204,6 +204,8 @@ impl<M: Machine> Group<M> {
 
     /// Has `replica` lead, and waits for it a moment. Tells whether this one has stopped leading.
     pub async fn transfer_leadership_to(&self, replica: u64) -> bool {
+        // Also if no voter is left to notify, because `replica` is removed meanwhile.
+        self.run.load().liveness.begin_transfer(self.leader_id());
         if self.raft().trigger().transfer_leader(replica).await.is_err() {
             return false;
         }

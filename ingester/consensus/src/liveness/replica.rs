@@ -239,6 +239,11 @@ impl ReplicaLiveness {
         }
     }
 
+    /// Whether `leader` needs its election timer to end a transfer.
+    pub(super) fn is_transferring(&self, leader: LeaderId) -> bool {
+        self.term(leader).is_some_and(|term| term.is_transferring)
+    }
+
     /// The Raft core of `leader` gets a request that it sends to the followers. If no quorum responds, the core may be
     /// blocked, and the node must not confirm it.
     pub(crate) fn expect_response(&self, leader: LeaderId, now: Instant) {

@@ -310,6 +310,17 @@ async fn a_leader_transfers_its_leadership() {
     trio.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_voter_accepts_writes_again_after_a_transfer_to_a_removed_one() {
+    let trio = Trio::form().await;
+    let group = &trio.nodes[0].group;
+    group.set_voters([1].into(), true).await.unwrap();
+    group.transfer_leadership_to(3).await;
+    trio.propose("b").await;
+    trio.all_have("ab").await;
+    trio.stop().await;
+}
+
 /// Has whoever leads speak to deaf ears. Tells whether it then still answered by its lease, which has to end.
 async fn answers_for_a_moment(trio: &Trio) -> bool {
     let leader = &trio.leader().await.group;
