@@ -249,6 +249,7 @@ impl NetTransferLeader<TypeConfig> for Peer {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, Failed> {
+        self.network.liveness.begin_transfer(request.from_leader().leader_id);
         let question = Question::Transfer(message::put_transfer(&request));
         match self.ask(question, RPCTypes::TransferLeader, option.soft_ttl()).await? {
             Answer::Transfer(answer) => {

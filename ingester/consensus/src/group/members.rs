@@ -206,6 +206,7 @@ impl<M: Machine> Group<M> {
     pub async fn transfer_leadership_to(&self, replica: u64) -> bool {
         // Also if no voter is left to notify, because `replica` is removed meanwhile.
         self.run.load().liveness.begin_transfer(self.leader_id());
+        self.replicas.changes().send_replace(());
         if self.raft().trigger().transfer_leader(replica).await.is_err() {
             return false;
         }

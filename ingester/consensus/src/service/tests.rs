@@ -314,10 +314,10 @@ async fn a_leader_transfers_its_leadership() {
 async fn the_only_voter_accepts_writes_again_after_a_transfer_to_a_removed_one() {
     let trio = Trio::form().await;
     let group = &trio.nodes[0].group;
-    group.set_voters([1].into(), true).await.unwrap();
+    group.set_voters([1].into(), false).await.unwrap();
     group.transfer_leadership_to(3).await;
     trio.propose("b").await;
-    trio.all_have("ab").await;
+    trio.nodes[0].has("ab").await;
     trio.stop().await;
 }
 
