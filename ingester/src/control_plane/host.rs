@@ -128,7 +128,7 @@ impl Host {
             partitions: self.partitions.view(),
             routes: self.routes.clone(),
             gate: self.gate.clone(),
-            clock: Arc::clone(&self.context.clock),
+            clock: self.status.meta.clock.clone(),
             timeout: Duration::from_millis(self.config.write_timeout_ms),
             limits: self.config.limits(),
             refused_series: self.context.problems.refused_series().clone(),

@@ -57,6 +57,11 @@ impl OwnClock {
         if is_wrong(now.ms.saturating_sub(ms)) { ClockReading { ms, ..now } } else { now }
     }
 
+    /// The milliseconds by which this clock is behind most others now, even if it was set since the last comparison.
+    pub(crate) fn behind_ms(&self) -> i64 {
+        self.read_agreed().ms.saturating_sub(self.now_ms())
+    }
+
     /// The verdict on the clock of a process that shows `clock_ms` now.
     pub(crate) fn verdict(&self, clock_ms: TimestampMs) -> ClockVerdict {
         let agreed_ms = match *self.agreed.lock() {

@@ -35,18 +35,19 @@ use bytes::Bytes;
 use chassis::Tasks;
 use chassis::limits::LimitsWatch;
 use chassis::problems::RefusedSeries;
-use cluster::{AppendAck, Destination, RoutingTableWatch};
+use cluster::{AppendAck, Destination, RejectReason, RoutingTableWatch};
 use consensus::{COMMAND_BYTES_MAX, Group, GroupError, Proposal};
 use head::command::{encode_frames, encode_frames_of_generations};
 use head::{DeltaIdentities, Extent, Head, HeadReply};
 use model::frame::{OUT_OF_ORDER_WINDOW_MS, into_unordered, with_out_of_order_window};
-use model::{Clock, Failure, FailureKind, PartitionId};
+use model::{Failure, FailureKind, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::gate::Gate;
+use crate::meta::clock::OwnClock;
 use crate::partitions::LocalPartitionsView;
 use crate::partitions::permits::{self, OutOfOrderPermits};
 use crate::partitions::retention::CurrentRetention;
@@ -80,7 +81,7 @@ pub(crate) struct Appender {
     partitions: LocalPartitionsView,
     routes: RoutingTableWatch,
     gate: Gate,
-    clock: Arc<dyn Clock>,
+    clock: OwnClock,
     timeout: Duration,
     limits: LimitsWatch,
     refused_series: RefusedSeries,
@@ -114,7 +115,7 @@ pub(crate) struct AppenderParts {
     /// May refuse everything.
     pub(crate) gate: Gate,
     /// The clock that decides what lies in the future.
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: OwnClock,
     /// How long an append may take.
     pub(crate) timeout: Duration,
     /// How many series each tenant may have, in all partitions.
@@ -223,6 +224,9 @@ impl Appender {
         terms.room.uses_reserve = to.uses_reserve;
         terms.is_own = to.is_own;
         let mut admitted = admission::admit(frame, &terms)?;
+        if admitted.refused.iter().any(|refused| refused.has(RejectReason::TooFarInFuture)) {
+            bounds::check_clock(self.clock.behind_ms())?;
+        }
         admitted.refused.splice(0..0, covered);
         if self.adds_start_zeros {
             self.add_start_zeros(&mut admitted)?;

@@ -8,14 +8,27 @@
 
 use cluster::{FrameView, RejectReason};
 use head::Extent;
-use model::TimestampMs;
+use model::{Failure, FailureKind, TimestampMs};
 
 use crate::partitions::retention::{self, CurrentRetention, Horizon, RetentionLimits};
 
 /// How far ahead of the leader's clock a sample may be; Prometheus' `maxAheadTime`.
 pub(crate) const FUTURE_MS_MAX: i64 = 10 * 60 * 1_000;
 
-/// What the bounds follow from.
+/// A leader whose clock is further behind may take current samples for future ones.
+const BEHIND_MS_MAX: i64 = FUTURE_MS_MAX - 60 * 1_000;
+
+/// Fails if a clock that is `behind_ms` behind most others must not reject samples. Senders drop rejected samples, but retry
+/// after this error, and by then another node leads.
+pub(super) fn check_clock(behind_ms: i64) -> Result<(), Failure> {
+    if behind_ms <= BEHIND_MS_MAX {
+        return Ok(());
+    }
+    let text = format!("the leader's clock is {} s behind the cluster's; retry", behind_ms / 1_000);
+    Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text))
+}
+
+/// The inputs of the bounds.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Moment {
     /// The leader's clock.

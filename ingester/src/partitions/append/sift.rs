@@ -147,6 +147,11 @@ impl<'a> SiftedFrame<'a> {
 }
 
 impl Refused {
+    /// Whether a sample was refused for `reason`.
+    pub(super) fn has(&self, reason: RejectReason) -> bool {
+        self.by_reason.iter().any(|(given, _)| *given == reason)
+    }
+
     /// For a frame that has all its new series, and `added` samples that its sender did not send.
     pub(super) fn with_added(view: &FrameView<'_>, added: Written) -> Self {
         let places = (0..).take(view.new_series()).map(Some).collect();

@@ -99,7 +99,7 @@ impl Bench {
             }),
             gate: gate.clone(),
             refused_series: RefusedSeries::default(),
-            clock: Arc::new(ManualClock::new(NOW_MS)),
+            clock: OwnClock::new(Arc::new(ManualClock::new(NOW_MS))),
             timeout,
             limits: LimitsWatch::new(TenantLimits {
                 max_global_series_per_user: series_max,
@@ -176,6 +176,20 @@ async fn acks_tell_what_became_of_each_frame() {
     assert_eq!(future.rejected, [(RejectReason::TooFarInFuture, 1)]);
     let text = future.first_rejection.unwrap();
     assert!(text.contains("metric_1"), "{text}");
+}
+
+#[tokio::test]
+async fn a_leader_whose_clock_is_far_behind_has_current_samples_retried() {
+    const HOUR_MS: i64 = 3_600_000;
+    let bench = Bench::start(Duration::ZERO, LONG).await;
+    let clock = &bench.appender.clock;
+    clock.compare(&[Some(-HOUR_MS); 2], clock.read());
+    let failure = bench.append(frame(1, NOW_MS + HOUR_MS, 1.0)).await.unwrap_err();
+    assert_eq!(failure.kind, FailureKind::Unavailable, "{failure}");
+    assert_eq!(bench.append(frame(1, NOW_MS, 1.0)).await.unwrap().accepted, 1);
+    clock.compare(&[Some(-60_000); 2], clock.read());
+    let ack = bench.append(frame(1, NOW_MS + HOUR_MS, 1.0)).await.unwrap();
+    assert_eq!(ack.rejected, [(RejectReason::TooFarInFuture, 1)]);
 }
 
 #[tokio::test]
