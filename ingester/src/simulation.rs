@@ -15,6 +15,7 @@
 //!                 │               clocks, idle periods, nodes that join, a store that is away, slow or fails, and
 //!                 │               people who want replicas, leaders and partitions changed meanwhile
 //!                 ├─ retention    seeds that end in 3 or 5 change the retention during the faults
+//!                 ├─ sick         seeds that end in 0, 1 or 4 judge their nodes' fitness, and have a half-broken node or link
 //!                 ├─ invariants   what must never be: logs, replicas that run, what a killed node has promised
 //!                 └─ history      what must be there
 //! ```

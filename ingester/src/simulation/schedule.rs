@@ -17,6 +17,7 @@ use rand::seq::IndexedRandom;
 
 use super::ambush::Moment;
 use super::shape::Shape;
+use super::sick_network::NetworkFault;
 use super::store::StoreTrouble;
 use super::workload::{METRICS, cuts_around};
 
@@ -52,6 +53,8 @@ pub(super) enum Fault {
     OneWay(usize, Direction),
     /// What two nodes send each other comes late, all at once.
     Hold(usize, usize),
+    /// A node or a link is half broken.
+    Network(NetworkFault),
     /// Syncs of a node take up to half a second.
     Slow(usize),
     /// No sync of a node completes.
@@ -446,6 +449,7 @@ impl Fault {
             | Self::Move(_)
             | Self::Lead(_)
             | Self::Retention(_)
+            | Self::Network(_)
             | Self::Store(_) => Vec::new(),
         }
     }

@@ -23,21 +23,24 @@ pub(super) struct Shape {
     pub(super) split_series_min: Option<u64>,
 }
 
-/// An operator's procedure that some seeds add to their faults.
+/// Something that some seeds add to their faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Procedure {
     /// The retention changes during the faults.
     RetentionChanges,
     /// Before the faults, two nodes are lost, and their partitions are recovered.
     Recovery,
+    /// The nodes judge each other's fitness, and one is sick for long enough to lose its work.
+    Sickness,
 }
 
 impl Procedure {
-    /// Only odd seeds have one, because an archive has its own retention, and other timestamps.
+    /// Only odd seeds change the retention or recover, because an archive has its own retention, and other timestamps.
     pub(super) const fn of(seed: u64) -> Option<Self> {
         match seed % 10 {
             3 | 5 => Some(Self::RetentionChanges),
             9 => Some(Self::Recovery),
+            0 | 1 | 4 => Some(Self::Sickness),
             _ => None,
         }
     }

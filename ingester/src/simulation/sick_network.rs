@@ -1,4 +1,4 @@
-//! Faults that turmoil lacks: a node that accepts no connections, and one with a slow link.
+//! Network faults that turmoil lacks. They can coincide with its own.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -15,19 +15,28 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 use super::air::Air;
+use super::site::address;
 
 const PACKET_BYTES: usize = 1_400;
 /// 128 kbit/s.
 const BYTE_TIME: Duration = Duration::from_nanos(62_500);
 
-/// The faults of a whole network, by the addresses of nodes.
-#[derive(Debug, Default)]
-pub(super) struct NetworkFaults {
+/// A fault of nodes, which are counted from 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum NetworkFault {
     /// Calls to this node fail, also on existing connections. Its own calls work.
-    pub(super) closed: Option<String>,
+    Closed(usize),
+    /// Calls from the first node to the second fail.
+    Refused(usize, usize),
     /// All connections from and to this node share a slow link.
-    pub(super) slow: Option<String>,
-    /// The simulated time at which that link is free, towards the node and from it.
+    Slow(usize),
+}
+
+/// The state of a whole network.
+#[derive(Debug, Default)]
+pub(super) struct NetworkState {
+    pub(super) fault: Option<NetworkFault>,
+    /// The simulated time at which a slow link is free, towards the node and from it.
     free_at: [Duration; 2],
 }
 
@@ -35,7 +44,7 @@ pub(super) struct NetworkFaults {
 #[derive(Debug, Clone)]
 pub(super) struct SickNetwork {
     pub(super) address: String,
-    pub(super) faults: Arc<Mutex<NetworkFaults>>,
+    pub(super) state: Arc<Mutex<NetworkState>>,
 }
 
 /// The caller's side of a connection, which applies the faults to both directions.
@@ -69,7 +78,14 @@ impl Network for SickNetwork {
 
 impl SickNetwork {
     fn check(&self, callee: &str) -> io::Result<()> {
-        let is_closed = self.faults.lock().closed.as_deref() == Some(callee);
+        let fault = self.state.lock().fault;
+        let is_closed = match fault {
+            Some(NetworkFault::Closed(node)) => address(node) == callee,
+            Some(NetworkFault::Refused(from, to)) => {
+                address(from) == self.address && address(to) == callee
+            }
+            Some(NetworkFault::Slow(_)) | None => false,
+        };
         if is_closed { Err(ErrorKind::ConnectionRefused.into()) } else { Ok(()) }
     }
 }
@@ -89,9 +105,10 @@ impl SickStream {
         Poll::Ready(Ok(self.slow_lane(direction).map_or(usize::MAX, |_| PACKET_BYTES)))
     }
 
-    /// The index into [`NetworkFaults::free_at`], if the connection crosses the slow link.
+    /// The index into [`NetworkState::free_at`], if the connection crosses the slow link.
     fn slow_lane(&self, direction: usize) -> Option<usize> {
-        let slow = self.caller.faults.lock().slow.clone()?;
+        let NetworkFault::Slow(node) = self.caller.state.lock().fault? else { return None };
+        let slow = address(node);
         let end = [&self.callee, &self.caller.address].iter().position(|end| **end == slow)?;
         Some(end ^ direction)
     }
@@ -99,7 +116,7 @@ impl SickStream {
     fn charge(&mut self, direction: usize, bytes: usize) {
         let Some(lane) = self.slow_lane(direction) else { return };
         let now = turmoil::sim_elapsed().unwrap_or_default();
-        let free_at = &mut self.caller.faults.lock().free_at[lane];
+        let free_at = &mut self.caller.state.lock().free_at[lane];
         *free_at = now.max(*free_at) + BYTE_TIME * u32::try_from(bytes).unwrap();
         self.delays[direction] = Some(Box::pin(sleep(free_at.saturating_sub(now))));
     }

@@ -214,16 +214,15 @@ impl Site {
         Arc::new(Self { config, network: Arc::new(meter), checks_health: true, ..site })
     }
 
-    /// As [`Site::new`], with a health check, on `network`, and with the default `replace_after`.
-    pub(super) fn checked(
-        at: usize,
-        shape: Shape,
-        seed: u64,
-        network: Arc<dyn Network>,
-    ) -> Arc<Self> {
-        let mut site = Arc::into_inner(Self::new(at, shape, seed, None)).expect("it is not shared");
-        site.config.cluster.replace_after = ClusterConfig::default().replace_after;
-        Arc::new(Self { network, checks_health: true, ..site })
+    /// Gives a site that has not started a health check, and `network`.
+    pub(super) fn check_health(&mut self, network: Arc<dyn Network>) {
+        self.network = network;
+        self.checks_health = true;
+    }
+
+    /// Has a site that has not started wait as long for a silent node as a real one does.
+    pub(super) fn replace_at_default_time(&mut self) {
+        self.config.cluster.replace_after = ClusterConfig::default().replace_after;
     }
 
     /// As [`Site::new`], with a health check, `--limits.series-max`, and `free_bytes` of memory for series.

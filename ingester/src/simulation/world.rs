@@ -33,6 +33,7 @@ use archive::store::ArchiveStore;
 use archive::testing::seed_ids;
 use head::testing::digest;
 use model::{Labels, TimeRange};
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tracing::debug;
@@ -46,6 +47,7 @@ use super::prometheus;
 use super::reader;
 use super::schedule::{self, Event, Fault};
 use super::shape::{Procedure, Shape};
+use super::sick_network::NetworkState;
 use super::site::{EPOCH_MS, Site, gateways, peers};
 use super::source::SampleTime;
 use super::store::SharedStore;
@@ -106,6 +108,8 @@ struct World<'a> {
     sim: Sim<'a>,
     shape: Shape,
     sites: Vec<Arc<Site>>,
+    /// Only for sites that check their health.
+    network: Arc<Mutex<NetworkState>>,
     store: Arc<SharedStore>,
     /// What is in that store, if this cluster has an archive.
     archive: Option<ArchiveStore>,
@@ -168,6 +172,7 @@ impl World<'_> {
             sim,
             shape,
             sites: (0..shape.nodes).map(site).collect(),
+            network: Arc::default(),
             store,
             archive: archive.clone(),
             lives: (0..shape.nodes).map(life).collect(),
@@ -190,6 +195,10 @@ impl World<'_> {
         if changes_retention {
             self.model_retention();
         }
+        let has_sickness = procedure == Some(Procedure::Sickness);
+        if has_sickness {
+            self.check_health();
+        }
         self.form()?;
         // The probes of a scenario need partitions that do not change.
         if !self.shape.has_archive && self.shape.replication > 1 && !self.shape.scales() {
@@ -207,6 +216,9 @@ impl World<'_> {
         }
         if changes_retention {
             events.extend(self.draw_retention_events(length));
+        }
+        if has_sickness {
+            events.push(self.draw_sickness(length));
         }
         if procedure == Some(Procedure::Recovery) {
             self.recover_among_clients()?;

@@ -72,6 +72,7 @@ impl World<'_> {
                     .set(Some(Stall::Entries(partition % self.shape.partitions)));
             }
             Fault::Hold(one, other) => self.sim.hold(self.name(one), self.name(other)),
+            Fault::Network(fault) => self.network.lock().fault = Some(fault),
             Fault::Slow(node) => self.sites[node].set_sync_ms(500),
             Fault::Fill(node) => self.sites[node].set_full(true),
             Fault::Skew(node, seconds) => self.sites[node].set_clock_off_by_ms(seconds * 1_000),
@@ -127,6 +128,7 @@ impl World<'_> {
             }
             Fault::Hang(node) | Fault::Stall(node, _) => self.sites[node].stalls.set(None),
             Fault::Hold(one, other) => self.sim.release(self.name(one), self.name(other)),
+            Fault::Network(_) => self.network.lock().fault = None,
             Fault::Slow(node) => self.sites[node].set_sync_ms(2),
             Fault::Fill(node) => self.sites[node].set_full(false),
             Fault::Skew(node, _) => self.sites[node].set_clock_off_by_ms(0),

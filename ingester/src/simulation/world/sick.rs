@@ -10,15 +10,14 @@ use std::time::Duration;
 use chassis::Context;
 use chassis::problems::ProblemKind;
 use model::{Labels, PartitionId};
-use parking_lot::Mutex;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 
 use super::World;
-use crate::simulation::schedule::Fault;
+use crate::simulation::schedule::{Event, Fault};
 use crate::simulation::shape::Shape;
-use crate::simulation::sick_network::{NetworkFaults, SickNetwork};
-use crate::simulation::site::{EPOCH_MS, Site, address};
+use crate::simulation::sick_network::{NetworkFault, SickNetwork};
+use crate::simulation::site::{EPOCH_MS, address};
 use crate::simulation::{number, say};
 
 /// From then on, requests must succeed within a second.
@@ -46,10 +45,34 @@ enum Sickness {
 /// A cluster with one fault.
 struct FaultyCluster<'a> {
     world: World<'a>,
-    faults: Arc<Mutex<NetworkFaults>>,
     sickness: Sickness,
     victim: usize,
     is_active: bool,
+}
+
+impl World<'_> {
+    /// Has the nodes judge each other's fitness, on a network that can have a [`NetworkFault`]. They must not have started.
+    pub(super) fn check_health(&mut self) {
+        for (at, site) in self.sites.iter_mut().enumerate() {
+            let network = SickNetwork { address: address(at), state: Arc::clone(&self.network) };
+            Arc::get_mut(site).expect("it has not started").check_health(Arc::new(network));
+        }
+    }
+
+    /// A fault of a founder that lasts for a fifth to a half of `length`, whatever else happens to it.
+    pub(super) fn draw_sickness(&mut self, length: Duration) -> Event {
+        let victim = self.dice.random_range(0..self.shape.founders);
+        let other = (victim + 1) % self.shape.founders;
+        let faults = [
+            NetworkFault::Closed(victim),
+            NetworkFault::Refused(other, victim),
+            NetworkFault::Slow(victim),
+        ];
+        let fault = Fault::Network(faults[self.dice.random_range(0..faults.len())]);
+        let begins = length * self.dice.random_range(5..50_u32) / 100;
+        let ends = begins + length * self.dice.random_range(20..50_u32) / 100;
+        Event { fault, begins, ends }
+    }
 }
 
 impl Sickness {
@@ -73,17 +96,15 @@ impl FaultyCluster<'_> {
         let nodes = partitions as usize;
         let shape = Shape { founders: nodes, nodes, partitions, ..Shape::SMALLEST };
         let mut world = World::new(seed, shape, SmallRng::seed_from_u64(seed));
-        let faults = Arc::<Mutex<NetworkFaults>>::default();
-        let site = |at| {
-            let network = SickNetwork { address: address(at), faults: Arc::clone(&faults) };
-            Site::checked(at, shape, seed, Arc::new(network))
-        };
-        world.sites = (0..nodes).map(site).collect();
+        world.check_health();
+        for site in &mut world.sites {
+            Arc::get_mut(site).unwrap().replace_at_default_time();
+        }
         world.form().unwrap();
         world.await_balance().unwrap();
         world.until("balance its leaders", is_balanced).unwrap();
         let victim = usize::try_from(seed / 2).unwrap() % nodes;
-        Self { world, faults, sickness, victim, is_active: false }
+        Self { world, sickness, victim, is_active: false }
     }
 
     fn set_active(&mut self, is_active: bool) {
@@ -100,9 +121,9 @@ impl FaultyCluster<'_> {
                 faults.extend(self.world.peers_of(victim).map(|peer| Fault::Hold(victim, peer)));
             }
             Sickness::AcceptsNoConnections => {
-                self.faults.lock().closed = is_active.then(|| address(victim));
+                faults.push(Fault::Network(NetworkFault::Closed(victim)));
             }
-            Sickness::SlowLink => self.faults.lock().slow = is_active.then(|| address(victim)),
+            Sickness::SlowLink => faults.push(Fault::Network(NetworkFault::Slow(victim))),
             Sickness::SlowDisk => {
                 self.world.sites[victim].set_steady_sync_ms(if is_active { 2_000 } else { 1 });
             }
