@@ -16,9 +16,6 @@ mod trial;
 
 use std::io::Write;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc;
-use std::thread;
 
 use anyhow::{Context, ensure};
 use clap::Args;
@@ -28,6 +25,7 @@ use self::conditions::{CONDITIONS, Condition};
 use self::judge::Differences;
 use self::trial::Trial;
 use crate::procedures::site::MACHINES;
+use crate::trials;
 
 /// Which trials to run. A trial is one condition on one cluster.
 #[derive(Debug, Clone, Args)]
@@ -52,23 +50,11 @@ impl AlertCampaignArgs {
     /// # Errors
     /// When the arguments select no trial, or `out` cannot be written to.
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<bool> {
-        let (trials, next) = (&self.trials()?, &AtomicUsize::new(0));
-        let mut failed = 0;
-        thread::scope(|scope| {
-            let (sender, outcomes) = mpsc::sync_channel(trials.len());
-            for sender in vec![sender; self.jobs.into()] {
-                scope.spawn(move || self.run_remaining(trials, next, &sender));
-            }
-            outcomes.iter().try_for_each(|(name, outcome)| match outcome {
-                Ok(differences) => writeln!(out, "{name:<29} {differences}"),
-                Err(error) => {
-                    failed += 1;
-                    writeln!(out, "{name:<29} FAILED: {error:#}")
-                }
-            })
-        })?;
-        writeln!(out, "{} trials, {failed} failed", trials.len())?;
-        Ok(failed == 0)
+        let title = |(condition, nodes): &(&Condition, usize)| {
+            format!("{}, {nodes} node(s):", condition.name)
+        };
+        let run = |(condition, nodes): &(&Condition, usize)| self.run_trial(condition, *nodes);
+        Ok(trials::run_all(&self.trials()?, self.jobs, out, title, run)?)
     }
 
     fn trials(&self) -> anyhow::Result<Vec<(&'static Condition, usize)>> {
@@ -83,20 +69,6 @@ impl AlertCampaignArgs {
         }
         ensure!(!trials.is_empty(), "the selected conditions need {MACHINES} nodes");
         Ok(trials)
-    }
-
-    fn run_remaining(
-        &self,
-        trials: &[(&'static Condition, usize)],
-        next: &AtomicUsize,
-        outcomes: &mpsc::SyncSender<(String, anyhow::Result<Differences>)>,
-    ) {
-        while let Some(&(condition, nodes)) = trials.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let name = format!("{}, {nodes} node(s):", condition.name);
-            if outcomes.send((name, self.run_trial(condition, nodes))).is_err() {
-                return;
-            }
-        }
     }
 
     fn run_trial(&self, condition: &Condition, nodes: usize) -> anyhow::Result<Differences> {

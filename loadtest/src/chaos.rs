@@ -32,7 +32,7 @@ use clap::builder::PossibleValuesParser;
 use testkit::clock::now_ms;
 
 use crate::identity::mix;
-use fault::{IDLE_KILL, SLOW, UPGRADE};
+use fault::{IDLE_KILL, SICKNESSES, SLOW, UPGRADE};
 use schedule::Schedule;
 use versions::Versions;
 
@@ -129,7 +129,7 @@ impl ChaosArgs {
         Ok(failed == 0)
     }
 
-    /// The faults that may happen. Calm trials wait for minutes after a slow disk, so they have none unless asked.
+    /// The faults that may happen. Calm trials wait for minutes after a slow disk or a sickness, so they have none unless asked.
     fn names(&self) -> anyhow::Result<Vec<&'static str>> {
         let has_versions = self.varve_before.is_some();
         let is_upgrade = self.only.as_deref() == Some(UPGRADE);
@@ -139,6 +139,7 @@ impl ChaosArgs {
             None => match *name {
                 UPGRADE => has_versions,
                 SLOW => !self.calm,
+                sickness if SICKNESSES.contains(&sickness) => !self.calm && !has_versions,
                 other => other != IDLE_KILL,
             },
         };

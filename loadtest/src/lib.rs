@@ -13,6 +13,7 @@
 //!  year: what Grafana asks for, of a cluster with a year in its archive, and of a Prometheus
 //!  old_graphs: the shipped dashboards over two years, from a node that has downsampled them and from a Prometheus
 //!  alert_campaign: the same alerts from Varve and from Prometheus with Alertmanager, through outages and limits
+//!  sick: writes, queries and pages of a cluster with a half-broken node or link, or under overload
 //!  alerts: what rules, alerts and notifications cost, and how long people wait for them
 //!  scrape: the same targets for a node and a Prometheus, and then for three nodes that share them
 //!  cluster: how costs grow with the number of nodes; the maximum rate of three, their restart, and the move of a partition
@@ -77,6 +78,7 @@ pub mod small_load;
 pub mod snappy;
 pub mod splits;
 pub mod template;
+mod trials;
 pub mod verify;
 mod wires;
 mod witness;

@@ -4,19 +4,18 @@
 
 mod cluster;
 mod fault;
+mod overload;
 mod traffic;
 mod trial;
 
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc;
-use std::thread;
 
 use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 
+use crate::trials;
 use cluster::Layout;
 use fault::Fault;
 
@@ -29,6 +28,9 @@ pub struct SickArgs {
     /// Inject only these faults.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Fault>,
+    /// Instead, overload the CPU of three healthy nodes for so many minutes, with a rolling restart and a split.
+    #[arg(long, value_name = "MINUTES", conflicts_with_all = ["only", "layouts"])]
+    overload: Option<u16>,
     /// The clusters.
     #[arg(long, value_delimiter = ',', default_value = "three,six,roles,front")]
     layouts: Vec<Layout>,
@@ -51,7 +53,10 @@ impl SickArgs {
             *trials.first().context("these faults do not apply to these layouts")?;
         if self.inside {
             let folder = tempfile::Builder::new().prefix("varve-sick-").tempdir()?;
-            let outcome = trial::run(&self.varve, folder.path(), fault, layout);
+            let outcome = match self.overload {
+                Some(minutes) => overload::run(&self.varve, folder.path(), minutes),
+                None => trial::run(&self.varve, folder.path(), fault, layout),
+            };
             write!(
                 out,
                 "{}",
@@ -59,23 +64,16 @@ impl SickArgs {
             )?;
             return Ok(true);
         }
-        let next = &AtomicUsize::new(0);
-        let mut failed = 0;
-        thread::scope(|scope| {
-            let (sender, outcomes) = mpsc::sync_channel(trials.len());
-            for sender in vec![sender; self.jobs.into()] {
-                scope.spawn(move || self.run_remaining(trials, next, &sender));
-            }
-            outcomes.iter().try_for_each(|(title, outcome)| match outcome {
-                Ok(figures) => writeln!(out, "{title:<24} {figures}"),
-                Err(error) => {
-                    failed += 1;
-                    writeln!(out, "{title:<24} FAILED: {error:#}")
-                }
-            })
-        })?;
-        writeln!(out, "{} trials, {failed} failed", trials.len())?;
-        Ok(failed == 0)
+        if let Some(minutes) = self.overload {
+            let run = |minutes: &u16| self.run_in_namespace(&["--overload", &minutes.to_string()]);
+            return Ok(trials::run_all(&[minutes], 1, out, |_| "overload:".to_owned(), run)?);
+        }
+        let title =
+            |(fault, layout): &(Fault, Layout)| format!("{}, {}:", name(fault), name(layout));
+        let run = |(fault, layout): &(Fault, Layout)| {
+            self.run_in_namespace(&["--only", &name(fault), "--layouts", &name(layout)])
+        };
+        Ok(trials::run_all(trials, self.jobs, out, title, run)?)
     }
 
     fn trials(&self) -> Vec<(Fault, Layout)> {
@@ -87,24 +85,10 @@ impl SickArgs {
         self.layouts.iter().flat_map(of_layout).collect()
     }
 
-    fn run_remaining(
-        &self,
-        trials: &[(Fault, Layout)],
-        next: &AtomicUsize,
-        outcomes: &mpsc::SyncSender<(String, anyhow::Result<String>)>,
-    ) {
-        while let Some(&(fault, layout)) = trials.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let title = format!("{}, {}:", name(&fault), name(&layout));
-            if outcomes.send((title, self.run_in_namespace(fault, layout))).is_err() {
-                return;
-            }
-        }
-    }
-
-    fn run_in_namespace(&self, fault: Fault, layout: Layout) -> anyhow::Result<String> {
+    fn run_in_namespace(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new("unshare");
         command.args(["--map-root-user", "--net"]).arg(std::env::current_exe()?);
-        command.args(["sick", "--inside", "--only", &name(&fault), "--layouts", &name(&layout)]);
+        command.args(["sick", "--inside"]).args(arguments);
         command.env_remove("RUST_BACKTRACE");
         let output = command.arg("--varve").arg(&self.varve).output().context("run unshare")?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());

@@ -4,15 +4,15 @@
 //! from the address that it listens on, which is its own, so that it shows who is calling. What a cut link
 //! holds back arrives once it is repaired, as it does when the network repeats what was lost.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::Context;
-use testkit::clock::pause;
+use testkit::clock::{Stopwatch, pause};
 use testkit::wait::await_some;
 
 /// Between two looks at a link that is cut, and at whether it is time to end.
@@ -21,6 +21,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const USE_TIMEOUT: Duration = Duration::from_secs(30);
 /// What is handed on at a time.
 const PIECE_BYTES: usize = 64 << 10;
+/// The most that a slow link hands on at a time.
+const PACKET_BYTES: usize = 1_400;
+/// 128 kbit/s.
+const BYTE_TIME: Duration = Duration::from_nanos(62_500);
 /// The first node's address is one further.
 const FIRST_HOST: u8 = 10;
 
@@ -40,7 +44,20 @@ struct Shared {
     nodes: usize,
     /// By node that speaks, then by node that is spoken to.
     links: Vec<Link>,
+    /// By node.
+    ports: Vec<Port>,
+    started: Stopwatch,
     is_over: AtomicBool,
+}
+
+/// The end of all links of one node.
+#[derive(Debug, Default)]
+struct Port {
+    /// Whether it accepts no calls.
+    is_closed: AtomicBool,
+    is_slow: AtomicBool,
+    /// The times at which a slow port can take more from its node, and for its node.
+    free_at: [Mutex<Duration>; 2],
 }
 
 #[derive(Debug, Default)]
@@ -54,7 +71,13 @@ impl Wires {
     /// Links between `nodes` nodes, all of them whole.
     pub(crate) fn new(nodes: usize) -> anyhow::Result<Self> {
         let links = (0..nodes * nodes).map(|_| Link::default()).collect();
-        let shared = Arc::new(Shared { nodes, links, is_over: AtomicBool::new(false) });
+        let shared = Arc::new(Shared {
+            nodes,
+            links,
+            ports: (0..nodes).map(|_| Port::default()).collect(),
+            started: Stopwatch::start(),
+            is_over: AtomicBool::new(false),
+        });
         let (mut listen, mut known, mut accepting) = (Vec::new(), Vec::new(), Vec::new());
         for node in 0..nodes {
             let host = Ipv4Addr::new(127, 0, 0, FIRST_HOST + u8::try_from(node)?);
@@ -78,6 +101,16 @@ impl Wires {
         }
     }
 
+    /// Ends the connections that others have made to `node`, and refuses new ones. Its own calls work.
+    pub(crate) fn close(&self, node: usize) {
+        self.shared.ports[node].is_closed.store(true, Ordering::Relaxed);
+    }
+
+    /// Limits all links of `node` together to 128 kbit/s in each direction.
+    pub(crate) fn throttle(&self, node: usize) {
+        self.shared.ports[node].is_slow.store(true, Ordering::Relaxed);
+    }
+
     /// Waits until one of these links, which are cut, has held something back.
     pub(crate) fn await_use(&self, links: &[(usize, usize)]) -> anyhow::Result<()> {
         let held_bytes = |(from, to): &(usize, usize)| {
@@ -92,6 +125,10 @@ impl Wires {
     /// All links are whole again.
     pub(crate) fn repair(&self) {
         self.shared.links.iter().for_each(|link| link.is_cut.store(false, Ordering::Relaxed));
+        for port in &self.shared.ports {
+            port.is_closed.store(false, Ordering::Relaxed);
+            port.is_slow.store(false, Ordering::Relaxed);
+        }
     }
 }
 
@@ -123,6 +160,27 @@ impl Shared {
         !self.is_over.load(Ordering::Relaxed)
     }
 
+    /// Writes `bytes` to `sink`, at the rate of the slow port if the link has one.
+    fn send(&self, from: usize, to: usize, bytes: &[u8], sink: &mut TcpStream) -> io::Result<()> {
+        let is_slow = |node: &usize| self.ports[*node].is_slow.load(Ordering::Relaxed);
+        let ends = [from, to];
+        let mut rest = bytes;
+        while let Some(side) = ends.iter().position(is_slow)
+            && let Some(packet) = rest.chunks(PACKET_BYTES).next()
+        {
+            let lane = &self.ports[ends[side]].free_at[side];
+            let mut free_at = lane.lock().unwrap_or_else(PoisonError::into_inner);
+            let time = BYTE_TIME * u32::try_from(packet.len()).unwrap_or(u32::MAX);
+            *free_at = self.started.elapsed().max(*free_at) + time;
+            let arrives = *free_at;
+            drop(free_at);
+            self.started.wait_until(arrives);
+            sink.write_all(packet)?;
+            rest = &rest[packet.len()..];
+        }
+        sink.write_all(rest)
+    }
+
     /// Who calls from `address`.
     fn node_at(&self, address: IpAddr) -> Option<usize> {
         let IpAddr::V4(address) = address else { return None };
@@ -152,26 +210,33 @@ fn accept(shared: &Arc<Shared>, node: usize, listener: &TcpListener, address: So
                 return;
             };
             thread::scope(|scope| {
-                scope.spawn(|| hand_on(&shared, from, node, &caller, &mut callee_out));
-                hand_on(&shared, node, from, &callee, &mut caller_out);
+                scope.spawn(|| hand_on(&shared, [from, node], node, &caller, &mut callee_out));
+                hand_on(&shared, [node, from], node, &callee, &mut caller_out);
             });
         });
     }
 }
 
-/// Hands on what one side says until it has ended, or the other has.
-fn hand_on(shared: &Shared, from: usize, to: usize, mut source: &TcpStream, sink: &mut TcpStream) {
+/// Forwards one direction of a connection to `callee`, until either side has ended it.
+fn hand_on(
+    shared: &Shared,
+    [from, to]: [usize; 2],
+    callee: usize,
+    mut source: &TcpStream,
+    sink: &mut TcpStream,
+) {
+    let is_closed = || shared.ports[callee].is_closed.load(Ordering::Relaxed);
     let mut piece = vec![0; PIECE_BYTES];
     // Streams of a listener that does not block do not block either, on some systems.
     let is_set =
         source.set_nonblocking(false).and(source.set_read_timeout(Some(POLL_INTERVAL * 10)));
     sink.set_nodelay(true).ok();
-    while is_set.is_ok() && !shared.is_over.load(Ordering::Relaxed) {
+    while is_set.is_ok() && !is_closed() && !shared.is_over.load(Ordering::Relaxed) {
         match source.read(&mut piece) {
             Ok(0) => break,
             Ok(count) => {
                 let is_open = shared.await_link(from, to, count);
-                if !is_open || sink.write_all(&piece[..count]).is_err() {
+                if !is_open || shared.send(from, to, &piece[..count], sink).is_err() {
                     break;
                 }
             }
@@ -209,7 +274,9 @@ mod tests {
         let callee = TcpStream::connect(wires.listen[1]).unwrap();
         let (inside, mut outside) = pair();
         let shared = Arc::clone(&wires.shared);
-        thread::spawn(move || hand_on(&shared, 0, 1, &inside, &mut callee.try_clone().unwrap()));
+        thread::spawn(move || {
+            hand_on(&shared, [0, 1], 1, &inside, &mut callee.try_clone().unwrap());
+        });
         let soon = Duration::from_secs(10);
         outside.write_all(&[1]).unwrap();
         assert_eq!(heard.recv_timeout(soon), Ok(1));

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use testkit::clock::pause;
+use testkit::clock::{Stopwatch, pause};
 
 use super::stage::Stage;
 use crate::identity::mix;
@@ -14,10 +14,22 @@ pub(super) const UPGRADE: &str = "upgrade";
 pub(super) const SLOW: &str = "slow";
 /// A leader is killed after an idle period, and the load resumes at once. It is not drawn: every schedule ends with it.
 pub(super) const IDLE_KILL: &str = "idle-kill";
+/// A node accepts no connections.
+const CLOSE: &str = "close";
+/// A node's links have 128 kbit/s.
+const THROTTLE: &str = "throttle";
+/// A node stands still half of the time.
+const STUTTER: &str = "stutter";
+/// The faults that leave a node half broken. Versions up to 0.5.0 do not move its work.
+pub(super) const SICKNESSES: [&str; 3] = [CLOSE, THROTTLE, STUTTER];
+/// A sickness lasts this much longer than other faults, so that the others notice it.
+const SICKNESS_LASTS: Duration = Duration::from_secs(15);
+/// The time for which a stuttering node stands still, and then runs.
+const STUTTER_PERIOD: Duration = Duration::from_secs(4);
 /// The faults by name, in the order in which they are drawn.
-pub(super) const NAMES: [&str; 15] = [
+pub(super) const NAMES: [&str; 18] = [
     "kill", "restart", "pause", "isolate", "deafen", "mute", "cut", "kill-two", "kill-all", "wipe",
-    "flip", "eio", "full", SLOW, UPGRADE,
+    "flip", "eio", "full", SLOW, UPGRADE, CLOSE, THROTTLE, STUTTER,
 ];
 /// How long a node is away that is upgraded when nothing else happens any more.
 const UPGRADE_LASTS: Duration = Duration::from_millis(500);
@@ -115,11 +127,26 @@ impl Fault {
     pub(super) fn happen(self, stage: &mut Stage<'_>, was_well: bool) -> anyhow::Result<()> {
         self.strike(stage)?;
         stage.resume();
+        if SICKNESSES.contains(&self.name) {
+            self.stay_sick(stage)?;
+        }
         pause(self.lasts);
         if was_well && self.leaves_majority() {
             stage.witness.await_acks(|node| self.spares(node))?;
         }
         self.repair(stage)
+    }
+
+    fn stay_sick(self, stage: &mut Stage<'_>) -> anyhow::Result<()> {
+        let began = Stopwatch::start();
+        while self.name == STUTTER && began.elapsed() < SICKNESS_LASTS {
+            pause(STUTTER_PERIOD);
+            stage.nodes.at(self.node).thaw()?;
+            pause(STUTTER_PERIOD);
+            stage.nodes.at(self.node).freeze()?;
+        }
+        began.wait_until(SICKNESS_LASTS);
+        Ok(())
     }
 
     fn strike(self, Stage { nodes, wires, .. }: &mut Stage<'_>) -> anyhow::Result<()> {
@@ -131,7 +158,15 @@ impl Fault {
         }
         match name {
             "restart" | UPGRADE => return nodes.at(node).stop(),
-            "pause" => return nodes.at(node).freeze(),
+            "pause" | STUTTER => return nodes.at(node).freeze(),
+            CLOSE | THROTTLE => {
+                if name == CLOSE {
+                    wires.close(node);
+                } else {
+                    wires.throttle(node);
+                }
+                return Ok(());
+            }
             "eio" | "full" => return nodes.at(node).break_disk(name),
             SLOW => return nodes.at(node).slow_disk(name),
             _ => {}
@@ -149,7 +184,7 @@ impl Fault {
         let Stage { nodes, wires, versions, .. } = stage;
         wires.repair();
         match self.name {
-            "pause" => nodes.at(self.node).thaw()?,
+            "pause" | STUTTER => nodes.at(self.node).thaw()?,
             "eio" | "full" | SLOW => nodes.at(self.node).repair_disk(self.name)?,
             _ => {}
         }

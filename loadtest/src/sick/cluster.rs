@@ -9,6 +9,7 @@ use anyhow::Context;
 use testkit::process::Process;
 use testkit::query::QueryClient;
 
+use crate::counters::Counters;
 use crate::overview::Overview;
 use crate::shim;
 
@@ -16,7 +17,7 @@ pub(super) const CLUSTER_PORT: u16 = 9095;
 const FIRST_WEB_PORT: usize = 9_000;
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Which processes a cluster has, and which of them is the victim.
+/// The processes of a cluster, and its victim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Layout {
     /// Three nodes with all roles. The victim leads partition 0.
@@ -36,6 +37,9 @@ pub(super) struct Member {
     pub(super) url: String,
     pub(super) folder: PathBuf,
     pub(super) process: Process,
+    command: Command,
+    /// The end of its name in the status.
+    pub(super) name: String,
     /// Whether it accepts writes and queries.
     pub(super) serves: bool,
 }
@@ -47,8 +51,6 @@ pub(super) struct Cluster {
     pub(super) victim: usize,
     /// The other end of a broken link.
     pub(super) other: usize,
-    /// The end of what the status calls the victim.
-    pub(super) victim_name: String,
 }
 
 impl Cluster {
@@ -91,35 +93,72 @@ impl Cluster {
                 url: format!("http://{web}"),
                 folder: own,
                 process,
+                command,
+                name: format!(":{}", FIRST_WEB_PORT + at),
                 serves,
             });
         }
-        for member in &mut members {
-            let client = QueryClient::new(&member.url);
-            member.process.await_ready(START_TIMEOUT, &|| client.is_ok("/-/ready"))?;
-        }
-        let leader = Overview::await_that(&members[0].url, |overview| {
-            let leader = overview.partitions.first()?.leader()?;
-            overview.node(leader).filter(|_| overview.is_balanced()).cloned()
+        members.iter_mut().try_for_each(Member::await_ready)?;
+        Self::choose_victim(members, layout)
+    }
+
+    fn choose_victim(mut members: Vec<Member>, layout: Layout) -> anyhow::Result<Self> {
+        let overview = Overview::await_that(&members[0].url, |overview| {
+            overview.is_balanced().then(|| overview.clone())
         })?;
-        let leads =
-            (0..ingesters).find(|at| address(*at) == leader.address).context("find the leader")?;
-        let other = if fronts > 0 { ingesters } else { (leads + 1) % ingesters };
-        Ok(match layout {
-            Layout::Front => Self {
-                members,
-                victim: other,
-                other: leads,
-                victim_name: format!(":{}", FIRST_WEB_PORT + other),
-            },
-            _ => {
-                Self { members, victim: leads, other, victim_name: format!("node {}", leader.node) }
+        let mut leads = 0;
+        for node in &overview.nodes {
+            let is_it = |it: &Member| node.address == format!("{}:{CLUSTER_PORT}", it.host);
+            let at = members.iter().position(is_it).context("find a node's process")?;
+            members[at].name = format!("node {}", node.node);
+            if overview.partitions[0].leader() == Some(node.node) {
+                leads = at;
             }
+        }
+        let ingesters = overview.nodes.len();
+        let other = if members.len() > ingesters { ingesters } else { (leads + 1) % ingesters };
+        Ok(match layout {
+            Layout::Front => Self { members, victim: other, other: leads },
+            _ => Self { members, victim: leads, other },
         })
+    }
+
+    /// Makes the process that has sent notifications the victim, unless the victim has no ruler.
+    pub(super) fn choose_notifier(&mut self) -> anyhow::Result<()> {
+        if self.members[self.victim].serves {
+            let notifies = |it: &Member| it.metric("varve_notifications_total") > 0.0;
+            self.victim = self.members.iter().position(notifies).context("find the notifier")?;
+        }
+        Ok(())
+    }
+
+    /// Whether every ruler has a rule group.
+    pub(super) fn do_all_evaluate(&self) -> bool {
+        let mut rulers = self.members.iter().filter(|member| member.serves);
+        rulers.all(|member| member.metric("varve_rule_group_rules") > 0.0)
     }
 
     /// A node that is not the victim.
     pub(super) fn observer(&self) -> &Member {
         &self.members[usize::from(self.victim == 0)]
+    }
+}
+
+impl Member {
+    /// Stops it with SIGTERM, and starts it again.
+    pub(super) fn restart(&mut self) -> anyhow::Result<()> {
+        self.process.stop(START_TIMEOUT)?;
+        self.process = Process::start(&mut self.command, &self.folder.join("log"))?;
+        self.await_ready()
+    }
+
+    fn await_ready(&mut self) -> anyhow::Result<()> {
+        let client = QueryClient::new(&self.url);
+        self.process.await_ready(START_TIMEOUT, &|| client.is_ok("/-/ready"))
+    }
+
+    /// The sum of its series of a metric, or 0 if it does not answer.
+    pub(super) fn metric(&self, name: &str) -> f64 {
+        Counters::read(std::slice::from_ref(&self.url)).map_or(0.0, |counters| counters.sum(name))
     }
 }

@@ -9,7 +9,7 @@ use testkit::process::signal;
 
 use super::cluster::{CLUSTER_PORT, Cluster, Layout};
 
-/// How long a process stands still, and then runs.
+/// The time for which a process stands still, and then runs.
 const PERIOD_S: u64 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -30,8 +30,12 @@ pub(super) enum Fault {
     SlowDisk,
     /// The victim's clock is set a week ahead.
     ClockAhead,
-    /// The victim's clock is set back by a minute.
+    /// The victim's clock is set back by a week.
     ClockBehind,
+    /// The victim's clock is set a minute ahead.
+    ClockMinuteAhead,
+    /// The victim's clock is set back by a minute.
+    ClockMinuteBehind,
 }
 
 /// Starts the loopback interface, with packets as on Ethernet.
@@ -59,7 +63,9 @@ impl Fault {
     pub(super) const fn step_s(self) -> i64 {
         match self {
             Self::ClockAhead => 7 * 86_400,
-            Self::ClockBehind => -60,
+            Self::ClockBehind => -7 * 86_400,
+            Self::ClockMinuteAhead => 60,
+            Self::ClockMinuteBehind => -60,
             _ => 0,
         }
     }
@@ -88,7 +94,10 @@ impl Fault {
             }
             Self::StandsStill => Ok(()),
             Self::SlowDisk => Ok(fs::write(victim.folder.join("slow"), "")?),
-            Self::ClockAhead | Self::ClockBehind => Ok(fs::write(victim.folder.join("step"), "")?),
+            Self::ClockAhead
+            | Self::ClockBehind
+            | Self::ClockMinuteAhead
+            | Self::ClockMinuteBehind => Ok(fs::write(victim.folder.join("step"), "")?),
         }
     }
 
@@ -110,9 +119,10 @@ impl Fault {
             Self::SlowLink => run("tc qdisc del dev lo root"),
             Self::StandsStill => signal(victim.process.id(), "-CONT"),
             Self::SlowDisk => Ok(fs::remove_file(victim.folder.join("slow"))?),
-            Self::ClockAhead | Self::ClockBehind => {
-                Ok(fs::remove_file(victim.folder.join("step"))?)
-            }
+            Self::ClockAhead
+            | Self::ClockBehind
+            | Self::ClockMinuteAhead
+            | Self::ClockMinuteBehind => Ok(fs::remove_file(victim.folder.join("step"))?),
         }
     }
 }

@@ -35,10 +35,10 @@ pub(super) const LARGE: Requests = Requests {
     timeout: Duration::from_secs(30),
 };
 
-/// What all senders follow.
+/// The state that all senders follow.
 #[derive(Debug, Default)]
 pub(super) struct Switches {
-    /// How many incidents have begun.
+    /// The number of incidents that have begun.
     pub(super) incidents: AtomicU8,
     pub(super) is_over: AtomicBool,
 }

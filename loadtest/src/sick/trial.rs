@@ -39,7 +39,7 @@ struct Trial {
     webhook: WebhookSink,
 }
 
-/// When things happened.
+/// The times of a trial's steps, in milliseconds since the Unix epoch.
 struct Times {
     began: i64,
     named: i64,
@@ -58,7 +58,15 @@ pub(super) fn run(
     let webhook = WebhookSink::start()?;
     configure(folder, &webhook.url)?;
     let cluster = Cluster::start(varve, folder, layout, fault.step_s())?;
-    let trial = &Trial { cluster, fault, webhook };
+    let mut trial = Trial { cluster, fault, webhook };
+    ensure!(
+        await_true(START_TIMEOUT, || trial.have_all_paged("Constant")),
+        "the constant alerts were not sent"
+    );
+    if fault.step_s() != 0 {
+        trial.cluster.choose_notifier()?;
+    }
+    let trial = &trial;
     let members = trial.cluster.members.iter().enumerate();
     let healthy =
         members.filter(|(at, it)| it.serves && (fault.is_of_link() || *at != trial.cluster.victim));
@@ -111,6 +119,7 @@ impl Trial {
             pause(Duration::from_secs(1));
             Overview::ask(&client).is_ok_and(|it| it.is_balanced())
                 && self.problems().is_ok_and(|it| it.is_empty())
+                && self.cluster.do_all_evaluate()
         };
         ensure!(await_true(RETURN_TIMEOUT, has_returned), "the work has not returned");
         let returned = now_ms();
@@ -140,7 +149,7 @@ impl Trial {
 
     /// Whether `problem` is about the victim, and of the right kind.
     fn names_victim(&self, problem: &Value) -> bool {
-        let name = &self.cluster.victim_name;
+        let name = &self.cluster.members[self.cluster.victim].name;
         let message = problem["message"].as_str().unwrap_or_default();
         if self.fault.is_of_link() {
             return message.starts_with("the link") && message.contains(name);
@@ -171,6 +180,9 @@ impl Trial {
 
     fn judge(&self, times: &Times, failures: &[(i64, String)]) -> anyhow::Result<String> {
         let during = failures.iter().filter(|(at_ms, _)| *at_ms >= times.began);
+        // Senders do not retry such a write.
+        let refused = failures.iter().find(|(_, error)| error.contains("the write gets 4"));
+        ensure!(refused.is_none(), "samples were dropped: {refused:?}");
         let mut outage_ms = 0;
         if let Some((at_ms, error)) = during.max() {
             outage_ms = at_ms - times.began;
@@ -210,12 +222,14 @@ impl Trial {
     }
 }
 
-fn configure(folder: &Path, webhook: &str) -> anyhow::Result<()> {
+/// Writes the rules, and a route to `webhook`.
+pub(super) fn configure(folder: &Path, webhook: &str) -> anyhow::Result<()> {
     let mut rules = "groups:\n".to_owned();
     for group in 0..GROUPS {
         writeln!(rules, "- name: group{group}\n  rules:")?;
         writeln!(rules, "  - {{alert: Incident{group}, expr: max(small) > 0}}")?;
         writeln!(rules, "  - {{alert: Later{group}, expr: max(small) > 1}}")?;
+        writeln!(rules, "  - {{alert: Constant{group}, expr: vector(1)}}")?;
         writeln!(rules, "  - {{alert: Standing{group}, expr: count(small) > 0}}")?;
         writeln!(
             rules,
@@ -234,7 +248,7 @@ fn configure(folder: &Path, webhook: &str) -> anyhow::Result<()> {
 }
 
 /// Adds a silence that ends in an hour, so that it has long expired by a clock that is a week ahead.
-fn silence(url: &str) -> anyhow::Result<()> {
+pub(super) fn silence(url: &str) -> anyhow::Result<()> {
     let silence = json!({
         "matchers": [{"name": "alertname", "value": "Silenced", "isRegex": false}],
         "startsAt": rfc3339(now_ms()),
