@@ -1,4 +1,4 @@
-//! Which nodes are sick, and which links are broken, as far as this process knows.
+//! The sick nodes and broken links that this process knows of.
 //!
 //! ```text
 //!  a connection fails or is slow ─► probes, with a witness ─► own faults ─► health reports ─► judgment
@@ -23,14 +23,14 @@ use tokio::time::Instant;
 pub(crate) use judgment::{Fault, Judgment, STANDALONE};
 use peer::{Blame, PeerRecord};
 
-/// How long a node or a link may be faulty before that is a problem. One short stall, with the wait after it, is over by then.
+/// The time after which a faulty node or link is a problem. One short stall, with the wait after it, is over by then.
 pub(crate) const UNFIT_GRACE: Duration = Duration::from_secs(45);
-/// How long a fault counts after it was last reported. The report of a single health check may be lost.
+/// The time for which a fault counts after its last report. The report of a single health check may be lost.
 const LINGER: Duration = Duration::from_secs(10);
 /// The most peers that a process probes at a time, and so the most faults that it reports.
 const WATCHED_MAX: usize = 8;
 
-/// Clones are the same.
+/// The observations of this process and of its peers. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct Fitness {
     /// This node, or [`STANDALONE`].
@@ -138,7 +138,7 @@ impl Fitness {
         node.is_some_and(|node| self.judgment().is_sick(node))
     }
 
-    /// What all known faults mean now.
+    /// Judges all known faults.
     pub(crate) fn judgment(&self) -> Judgment {
         let mut faults = self.found();
         let state = self.state.lock();

@@ -14,7 +14,7 @@ pub const WRONG_MESSAGE: &str = "its clock differs from most others by more than
 /// A clock has been set if it has moved by so much more or less than the monotonic one. Smaller steps harm nothing.
 const STEP_MS_MIN: u64 = 5_000;
 
-/// How long a clock may be wrong before that is a problem. When all clocks are set, the nodes agree again by then.
+/// The time after which a wrong clock is a problem. When all clocks are set, the nodes agree again by then.
 const WRONG_GRACE: Duration = Duration::from_secs(10);
 
 /// Reports that the cluster finds the clock of this process wrong.
@@ -53,7 +53,7 @@ impl ClockReading {
         Self { instant: Instant::now(), ms: clock.now_ms() }
     }
 
-    /// What the wall clock would show at a later `instant`, if nobody set it.
+    /// The time on the wall clock at a later `instant`, if nobody sets it.
     #[must_use]
     pub fn ms_at(self, instant: Instant) -> TimestampMs {
         self.ms.saturating_add(millis(instant.saturating_duration_since(self.instant)))

@@ -1,4 +1,4 @@
-//! What the faults that processes report mean for each node.
+//! Derives the state of each node from the faults that processes report.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use proto::meta::LinkFault;
 /// Stands for a process without an ingester, which has no node ID.
 pub(crate) const STANDALONE: u64 = 0;
 
-/// What one process has found, with the help of a witness.
+/// A fault that one process has found, with the help of a witness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fault {
     /// Two processes reach each other well, but not this one.

@@ -1,4 +1,4 @@
-//! What the probes of one suspected peer have shown, and when to probe it again.
+//! The results and the schedule of the probes of one suspected peer.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,22 +8,22 @@ use tokio::time::Instant;
 /// A verdict needs so many equal results among the last [`ROUNDS_KEPT`].
 const VOTES_MIN: usize = 3;
 const ROUNDS_KEPT: usize = 10;
-/// Between the starts of two rounds.
+/// The time between the starts of two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The same for the costly rounds of a lasting failure.
+/// The interval of the costly rounds of a lasting failure.
 const SETTLED_INTERVAL: Duration = Duration::from_secs(10);
-/// How long probes must pass until a suspicion without a verdict ends.
+/// The time for which probes must pass until a suspicion without a verdict ends.
 const SUSPICION: Duration = Duration::from_secs(10);
-/// How long they must pass until a first verdict ends. Each relapse doubles it.
+/// The time for which probes must pass until a first verdict ends. Each relapse doubles it.
 pub(super) const HOLD_MIN: Duration = Duration::from_secs(20);
 /// Leaves a minute of the promised 15 for the work to move.
 pub(super) const HOLD_MAX: Duration = Duration::from_mins(14);
 /// A later verdict is not a relapse.
 pub(super) const RELAPSE_MEMORY: Duration = Duration::from_mins(30);
-/// How long a sign of life counts.
+/// The time for which a sign of life counts.
 const RUNNING_FOR: Duration = Duration::from_secs(30);
 
-/// What a failed probe is due to. Of causes with equally many votes, the last one here counts.
+/// The cause of a failed probe. Of causes with equally many votes, the last one here counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Blame {
     /// This process and the peer both reach the witness quickly.
@@ -43,11 +43,11 @@ pub(crate) enum Round {
     Failed { blame: Option<Blame>, is_running: bool },
 }
 
-/// What is known of one peer.
+/// The history of one peer's probes.
 #[derive(Debug, Default)]
 pub(crate) struct PeerRecord {
     episode: Option<Episode>,
-    /// When the last verdict ended, and its hold.
+    /// The end of the last verdict, and its hold.
     released: Option<(Instant, Duration)>,
 }
 
@@ -63,7 +63,7 @@ struct Episode {
     verdict: Option<Blame>,
     hold: Duration,
     called_at: Option<Instant>,
-    /// When the peer last proved to be the running process whose probes fail.
+    /// The last proof that the process whose probes fail is running.
     running_at: Option<Instant>,
     /// The last round with [`Blame::Own`].
     own_fault_at: Option<Instant>,

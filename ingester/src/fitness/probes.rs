@@ -26,7 +26,7 @@ const STAGES: [usize; 3] = [4 << 10, 4 << 10, PADDING.len()];
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A probe within this time is clearly better than one that fails.
 const FAST: Duration = Duration::from_millis(250);
-/// How long a witness may take to report its probe, possibly over this process' slow link.
+/// The time limit for a witness' report of its probe, possibly over this process' slow link.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Runs for as long as the process does.

@@ -19,7 +19,7 @@ const MESSAGE: &str = "this process stalls repeatedly, so others do its work; ch
 pub(crate) struct Stalls {
     /// The ends of the last stalls.
     recent: VecDeque<Instant>,
-    /// When the process last had too many, and for how long it is unfit after that.
+    /// The last time with too many stalls, and the hold after it.
     last: Option<(Instant, Duration)>,
     is_unfit: bool,
 }

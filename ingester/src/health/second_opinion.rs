@@ -12,10 +12,10 @@ use crate::control_plane::observer::{ANSWER_BYTES_MAX, ANSWER_TIMEOUT};
 
 /// Between two questions, each of which makes the peer call all nodes.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// How long a confirmation counts while no peer answers.
+/// The time for which a confirmation counts while no peer answers.
 const VALIDITY: Duration = Duration::from_secs(15);
 
-/// What peers have said since this node last reached all quorums.
+/// The answers of peers since this node last reached all quorums.
 #[derive(Debug, Default)]
 pub(super) struct SecondOpinion {
     asked_at: Option<Instant>,

@@ -14,11 +14,11 @@ use crate::status::reported::partitions;
 
 /// How long a quorum may be missing before that is a problem. An election takes a second or two.
 const QUORUM_GRACE: Duration = Duration::from_secs(5);
-/// How long a quorum does not count as lost while most of its replicas answer, and its leader may be among the silent nodes.
+/// The time for which a quorum does not count as lost while most of its replicas answer, and its leader may be among the silent nodes.
 /// A leader that no other node can call hands over by then.
 const SILENT_LEADER_GRACE: Duration = Duration::from_secs(20);
-/// How long a node may fail to reach a quorum that another node confirms, before it gives up its work and its readiness. Leaders normally
-/// move away from a broken link by then.
+/// The time after which a node gives up its work and its readiness, if it cannot reach a quorum that another node confirms. Leaders
+/// normally move away from a broken link by then.
 const CUT_OFF_GRACE: Duration = Duration::from_secs(25);
 /// How long the archive may fail before that is a problem. It has been retried by then.
 const ARCHIVE_GRACE: Duration = Duration::from_secs(10);

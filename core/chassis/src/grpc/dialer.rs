@@ -87,7 +87,7 @@ impl Dialer {
         &self.cross_zone_bytes
     }
 
-    /// Where the connections of all clones have failed or been slow.
+    /// The addresses to which connections of any clone have failed or been slow.
     #[must_use]
     pub const fn suspects(&self) -> &Suspects {
         &self.suspects

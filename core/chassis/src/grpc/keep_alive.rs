@@ -15,12 +15,12 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::suspects::Callee;
 
-/// How long a connection may be silent before the caller pings the server. A connection that a failover needs must carry a
+/// The silence after which the caller pings the server. A connection that a failover needs must carry a
 /// long-lived stream, or be a [`Dialer::standby_channel`](super::Dialer::standby_channel): others are not pinged while idle.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// The same for the server, whose ping only releases what a lost caller has held.
 pub(super) const SERVER_PING_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the peer may stay silent after a ping.
+/// The longest silence of the peer after a ping.
 pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(4);
 /// Takes the place of hyper's timeout, which cannot be turned off.
 pub(super) const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_hours(1);
@@ -48,15 +48,15 @@ pub(super) struct KeepAlive<S> {
     incoming: Frames,
     outgoing: Frames,
     received_at: Instant,
-    /// When this side last wrote a part of a frame.
+    /// The time of this side's last write of a part of a frame.
     sent_at: Option<Instant>,
-    /// When the ping was written that is not acknowledged yet.
+    /// The time of the ping that is not acknowledged yet.
     pinged_at: Option<Instant>,
     /// Since when the peer has accepted no bytes. A ping cannot be written then.
     blocked_at: Option<Instant>,
     /// The rest of a [`RECEIVING`] frame, which precedes all other writes.
     unsent: &'static [u8],
-    /// What has arrived while a write was blocked.
+    /// The bytes that have arrived while a write was blocked.
     unread: VecDeque<u8>,
     timer: Pin<Box<Sleep>>,
 }
@@ -68,7 +68,7 @@ struct Frames {
     header_length: usize,
     /// The bytes before the next header.
     remaining: usize,
-    /// When the last header was complete.
+    /// The time at which the last header was complete.
     began_at: Option<Instant>,
 }
 
@@ -318,7 +318,7 @@ impl Frames {
         }
     }
 
-    /// When the frame began whose payload is not complete yet.
+    /// The start of the frame whose payload is not complete yet.
     fn pending_since(&self) -> Option<Instant> {
         self.began_at.filter(|_| self.remaining > 0)
     }

@@ -1,4 +1,4 @@
-//! What a node does while its disk is slow or full, or does not answer at all, memory is short, or others cannot reach it.
+//! Moves leaderships away while the disk is slow, full or hanging, memory is short, or others cannot reach this node.
 //!
 //! It gives away what it leads, to nodes that are well, and takes nothing back before it has
 //! been so for a while. Nor does it get new replicas, unless its disk is only slow and nobody else can take them: on
@@ -35,7 +35,7 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 /// back for it.
 const AVOID_LEADING_FOR: Duration = Duration::from_secs(30);
 
-/// How many other nodes a slow disk is compared with.
+/// The number of other nodes with which a slow disk is compared.
 const COMPARED_MAX: usize = 4;
 
 const SLOW_MESSAGE: &str = "its disk is much slower than those of other nodes, so they lead its partitions; check the disk and its load";
