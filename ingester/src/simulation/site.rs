@@ -269,6 +269,8 @@ impl Site {
         let started =
             Ingester::start_on(storage, None, config, &context, measure, readiness.clone());
         let ingester = started.await?;
+        // Its replicas may lead while it waits to be ready.
+        *self.running.lock() = Arc::downgrade(&ingester);
         if self.checks_health {
             Box::pin(check_health(&ingester, &context, &readiness)).await;
         }
@@ -276,7 +278,6 @@ impl Site {
             gateway::Config { tenancy_enabled: self.has_tenants, ..gateway::Config::default() };
         server.install(Gateway::new(settings, &context, ingester.client())?.router());
         readiness.ready();
-        *self.running.lock() = Arc::downgrade(&ingester);
         self.reload_retention();
         let (sender, orders) = mpsc::channel(ORDERS_MAX);
         *self.orders.lock() = Some(sender);
