@@ -1,5 +1,6 @@
 //! The processes of a trial. Each has a loopback address of its own, from which it also calls the others.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -132,10 +133,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether every ruler has a rule group.
-    pub(super) fn do_all_evaluate(&self) -> bool {
-        let mut rulers = self.members.iter().filter(|member| member.serves);
-        rulers.all(|member| member.metric("varve_rule_group_rules") > 0.0)
+    /// The members that have a rule group. Groups are placed by their hashes, so a healthy ruler can have none.
+    pub(super) fn evaluating(&self) -> BTreeSet<&str> {
+        let rulers = self.members.iter().filter(|it| it.metric("varve_rule_group_rules") > 0.0);
+        rulers.map(|member| &*member.name).collect()
     }
 
     /// A node that is not the victim.

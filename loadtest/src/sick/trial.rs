@@ -98,6 +98,7 @@ impl Trial {
             await_true(START_TIMEOUT, || self.have_all_paged("Standing")),
             "the standing alerts were not sent"
         );
+        let evaluating = self.cluster.evaluating();
         let began = now_ms();
         self.fault.begin(&self.cluster)?;
         switches.incidents.store(1, Ordering::Relaxed);
@@ -119,7 +120,7 @@ impl Trial {
             pause(Duration::from_secs(1));
             Overview::ask(&client).is_ok_and(|it| it.is_balanced())
                 && self.problems().is_ok_and(|it| it.is_empty())
-                && self.cluster.do_all_evaluate()
+                && self.cluster.evaluating().is_superset(&evaluating)
         };
         ensure!(await_true(RETURN_TIMEOUT, has_returned), "the work has not returned");
         let returned = now_ms();
