@@ -179,6 +179,15 @@ impl<S> KeepAlive<S> {
     }
 }
 
+impl<S> Drop for KeepAlive<S> {
+    /// A proxy accepts connections for a node that it cannot reach, and closes them without a frame.
+    fn drop(&mut self) {
+        if self.incoming.began_at.is_none() {
+            self.suspect_callee();
+        }
+    }
+}
+
 impl<S: AsyncRead + AsyncWrite + Unpin> KeepAlive<S> {
     /// Notes whether the `outcome` of a write or a flush had to wait for the peer.
     fn supervise<T>(

@@ -191,3 +191,16 @@ fn a_ping_is_found_wherever_the_bytes_are_divided() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_connection_that_ends_before_its_first_frame_makes_a_suspect() {
+    for (received, is_suspected) in [(&[][..], true), (&RECEIVING[..], false)] {
+        let suspects = Suspects::default();
+        let callee = Callee { address: "node:9095".into(), suspects: suspects.clone() };
+        let (stream, mut proxy) = duplex(64);
+        proxy.write_all(received).await.unwrap();
+        drop(proxy);
+        KeepAlive::caller(stream, callee).read_to_end(&mut Vec::new()).await.unwrap();
+        assert_eq!(suspects.take().now_or_never().is_some(), is_suspected);
+    }
+}
