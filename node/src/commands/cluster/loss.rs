@@ -8,7 +8,7 @@ use cluster::overview::{Overview, PartitionOverview, remove_command};
 use model::TimestampMs;
 use model::calendar::rfc3339;
 
-use super::show;
+use super::{problems, show};
 
 /// The status reports a recovery for this long.
 const NOTE_DURATION_MS: i64 = 24 * 3_600_000;
@@ -22,8 +22,17 @@ pub(super) fn node_list(nodes: &[u64]) -> String {
 /// The status line for the members that do not respond.
 pub(super) fn silent_nodes(now: &Overview) -> Option<String> {
     let silent: Vec<u64> = now.nodes.iter().filter(|it| !it.answers).map(|it| it.node).collect();
+    let has_fault = now.problems.iter().any(|problem| problems::is_node_fault(problem, now));
     let state = match silent.len() {
         0 => return None,
+        1 if has_fault => {
+            return Some(format!(
+                "{} is not responding to node {}; if it is running, repair the fault above, and do not remove it; otherwise {}",
+                node_list(&silent),
+                now.node,
+                now.outage_advice()
+            ));
+        }
         1 => "is not responding",
         _ => {
             "are not responding, and none is replaced automatically while more than one node in ten is down"

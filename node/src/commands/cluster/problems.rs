@@ -1,7 +1,7 @@
 //! The problems of a cluster's processes as text, a line each.
 
 use chassis::problems::ProblemKind;
-use cluster::overview::{Overview, ProblemOverview, ReplicaState};
+use cluster::overview::{NodeOverview, Overview, ProblemOverview, ReplicaState};
 
 /// The most processes that a line names.
 const NAMED_MAX: usize = 3;
@@ -31,7 +31,7 @@ pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
                 &node.address
             };
             lines.push(format!(
-                "node {id} is running, but leaders cannot reach it at {address}; check the network and its \
+                "node {id} is running, but leaders cannot reach it at {address}; check the network, its firewall and its \
                  --cluster.advertise-address"
             ));
         }
@@ -81,15 +81,29 @@ fn stops_archiving(problem: &ProblemOverview) -> bool {
 pub(super) fn others(overview: &Overview) -> Vec<String> {
     // A wrong clock has a line of its own, with the difference.
     let is_repeated = |problem: &ProblemOverview| {
-        let mut wrong_clocks = overview.nodes.iter().filter(|node| node.clock_ahead_s.is_some());
-        problem.is(ProblemKind::NodeUnfit) && wrong_clocks.any(|node| problem.is_of_node(node.node))
+        unfit_reporter(problem, overview).is_some_and(|node| node.clock_ahead_s.is_some())
     };
     let problems = overview.problems.iter().filter(|it| !is_repeated(it));
     lines(problems.filter(|it| !is_of_availability(it, overview) && !stops_archiving(it)))
 }
 
+/// Whether `problem` is a faulty node or link, as an ingester reports it. The quorum may then depend on every other node.
+pub(super) fn is_node_fault(problem: &ProblemOverview, overview: &Overview) -> bool {
+    unfit_reporter(problem, overview).is_some_and(|node| node.clock_ahead_s.is_none())
+}
+
+/// The node that reports `problem`, if its kind is `node_unfit`.
+fn unfit_reporter<'a>(
+    problem: &ProblemOverview,
+    overview: &'a Overview,
+) -> Option<&'a NodeOverview> {
+    let reporter = overview.nodes.iter().find(|node| problem.is_of_node(node.node));
+    reporter.filter(|_| problem.is(ProblemKind::NodeUnfit))
+}
+
 fn is_of_availability(problem: &ProblemOverview, overview: &Overview) -> bool {
     is_cluster_wide(problem)
+        || is_node_fault(problem, overview)
         || problem.kind == ingester::VERSION_TOO_OLD
         || problem.is(ProblemKind::RestoreInProgress)
         || problem.is(ProblemKind::RecoveryInProgress)
@@ -184,6 +198,23 @@ mod tests {
         ] {
             assert!(show::amiss(&with(&[(1, kind, "the cause")])).is_empty(), "{kind:?}");
         }
+    }
+
+    #[test]
+    fn a_broken_link_delays_a_restart_and_is_named_before_any_removal() {
+        let node = |id: u64| {
+            let node = serde_json::json!({
+                "node": id, "address": "", "zone": "", "answers": true, "drains": false, "replicas": 1, "leads": 0
+            });
+            serde_json::from_value(node).unwrap()
+        };
+        let mut overview = with(&[(1, ProblemKind::NodeUnfit, "the link is broken")]);
+        overview.nodes = (1..=3).map(node).collect();
+        assert_eq!(show::amiss(&overview), ["node 1: the link is broken"]);
+        overview.nodes[1].answers = false;
+        let advice = "node 2 is not responding to node 1; if it is running, repair the fault above, and do not remove it; \
+                      otherwise start or reconnect node 2";
+        assert!(show::amiss(&overview)[1].starts_with(advice), "{:?}", show::amiss(&overview));
     }
 
     #[test]
