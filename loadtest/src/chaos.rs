@@ -16,7 +16,7 @@
 
 mod echo;
 mod fault;
-mod outage;
+pub(crate) mod outage;
 mod reader;
 mod schedule;
 mod stage;

@@ -14,6 +14,7 @@
 //!  old_graphs: the shipped dashboards over two years, from a node that has downsampled them and from a Prometheus
 //!  alert_campaign: the same alerts from Varve and from Prometheus with Alertmanager, through outages and limits
 //!  sick: writes, queries and pages of a cluster with a half-broken node or link, or under overload
+//!  memory: nodes in memory cgroups through an explosion of series, its diagnosis, its removal and its merge
 //!  alerts: what rules, alerts and notifications cost, and how long people wait for them
 //!  scrape: the same targets for a node and a Prometheus, and then for three nodes that share them
 //!  cluster: how costs grow with the number of nodes; the maximum rate of three, their restart, and the move of a partition
@@ -54,6 +55,7 @@ pub mod identity;
 pub mod kill;
 pub mod kubernetes;
 pub mod ledger;
+pub mod memory;
 pub mod native;
 mod nodes;
 pub mod old_graphs;

@@ -23,6 +23,7 @@ use loadtest::identity::Cadence;
 use loadtest::kill::KillArgs;
 use loadtest::kubernetes::KubernetesArgs;
 use loadtest::ledger::LoadPlan;
+use loadtest::memory::MemoryArgs;
 use loadtest::old_graphs::OldGraphsArgs;
 use loadtest::peers::PeersArgs;
 use loadtest::procedures::ProceduresArgs;
@@ -67,6 +68,8 @@ enum Command {
     Alerts(AlertCampaignArgs),
     /// Make one node sick or break one link, and check that the others still write, answer and page.
     Sick(SickArgs),
+    /// Fill nodes that have a memory limit with series, and check that they keep working.
+    Memory(MemoryArgs),
     /// Compare Grafana's queries over an archived year with Prometheus.
     Year(YearArgs),
     /// Compare the shipped dashboards over two downsampled years with a Prometheus that has the raw samples.
@@ -189,6 +192,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Soak(args) => args.run(&mut out).map(verdict),
         Command::Alerts(args) => args.run(&mut out).map(verdict),
         Command::Sick(args) => args.run(&mut out).map(verdict),
+        Command::Memory(args) => args.run(&mut out).map(verdict),
         Command::Year(args) => args.run(&mut out).map(verdict),
         Command::OldGraphs(args) => args.run(&mut out).map(verdict),
         Command::Stores(args) => args.run(&mut out).map(verdict),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use serde::Serialize;
 use testkit::clock::{Stopwatch, pause};
 use testkit::ports::free_socket_address;
@@ -171,11 +171,22 @@ impl ServerProcess {
     }
 
     /// The same on only these CPUs, listed as for `taskset`.
-    pub(crate) fn with_affinity(mut self, cpus: &str) -> Self {
-        let program = std::mem::replace(&mut self.binary, PathBuf::from("taskset"));
-        let before = ["--cpu-list".to_owned(), cpus.to_owned(), program.display().to_string()];
-        self.base_arguments.splice(..0, before);
+    pub(crate) fn with_affinity(self, cpus: &str) -> Self {
+        self.with_launcher("taskset", &["--cpu-list", cpus])
+    }
+
+    /// The same through a `launcher`, which gets its `arguments` and then the server's command, and replaces itself by that.
+    pub(crate) fn with_launcher(mut self, launcher: &str, arguments: &[&str]) -> Self {
+        let program = std::mem::replace(&mut self.binary, PathBuf::from(launcher));
+        let before = arguments.iter().map(ToString::to_string);
+        self.base_arguments.splice(..0, before.chain([program.display().to_string()]));
         self
+    }
+
+    /// Fails if it has ended by itself.
+    pub(crate) fn check_running(&mut self) -> anyhow::Result<()> {
+        let status = self.process.as_mut().and_then(Process::exit_status);
+        status.map_or(Ok(()), |status| Err(anyhow!("{} has ended with {status}", self.product)))
     }
 
     /// The same with a `prometheus.yml` that says what it scrapes, from its next start on.

@@ -38,3 +38,8 @@ pub(crate) fn run_all<T: Sync, Figures: Display + Send>(
     writeln!(out, "{} trials, {failed} failed", trials.len())?;
     Ok(failed == 0)
 }
+
+/// The name of a value on the command line.
+pub(crate) fn name(value: &impl clap::ValueEnum) -> String {
+    value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+}

@@ -45,6 +45,8 @@ pub(crate) enum Campaign {
     Alerts(Forwarded),
     /// Make one node sick or break one link, and check that the others still write, answer and page.
     Sick(Forwarded),
+    /// Fill nodes that have a memory limit with series, and check that they keep working.
+    Memory(Forwarded),
     /// Compare scraped samples with Prometheus, or fail one of three scraping nodes.
     Scrape(Forwarded),
     /// Compare targets and rules with those of the Prometheus Operator.
@@ -91,6 +93,7 @@ impl Campaign {
             }
             Self::Soak(args) => (shipped("soak", &[WEED, VARVE]), args),
             Self::Alerts(args) => (shipped("alerts", &[VARVE]), args),
+            Self::Memory(args) => (shipped("memory", &[VARVE]), args),
             Self::Sick(args) => (shipped("sick", &[VARVE]).needs(PACKET_FAULTS), args),
             Self::Scrape(args) => (shipped("scrape", &[FLASK, VARVE]).needs(SCRAPED), args),
             Self::Year(args) => (shipped("year", &[WEED, VARVE, WRITER]).needs(PEERS), args),

@@ -15,7 +15,7 @@ const WINDOW_MS: i64 = 15_000;
 const BETWEEN_ACKS_MS: i64 = 100;
 
 /// When each ack of a ledger came, ascending.
-pub(super) fn acks_ms(ledger: &Path) -> anyhow::Result<Vec<i64>> {
+pub(crate) fn acks_ms(ledger: &Path) -> anyhow::Result<Vec<i64>> {
     let text = fs::read_to_string(ledger).with_context(|| format!("read {}", ledger.display()))?;
     let acked_ms = |line: &str| match Line::read(line) {
         Ok(Line::Settled { at_ms, outcome: RequestOutcome::Acked, .. }) => Some(at_ms),
