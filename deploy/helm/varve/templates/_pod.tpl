@@ -133,7 +133,7 @@ spec:
     {{- if not $isIngester }}
     # The cache of archive reads.
     - name: data
-      emptyDir: {sizeLimit: 12Gi}
+      emptyDir: {sizeLimit: {{ include "varve.cacheGi" $root | add1 }}Gi}
     {{- end }}
 {{- end }}
 
@@ -147,7 +147,13 @@ envFrom:
   - secretRef: {name: {{ quote $values.archive.secret }}}
 {{- end }}
 {{- $size := $isIngester | ternary (include "varve.ingesterSize" .root | fromJson) (index $values .component) }}
-resources: {{- toYaml $size.resources | nindent 2 }}
+{{- $resources := $size.resources }}
+{{- if include "varve.hasCache" . }}
+{{- /* A pod that uses more than it requests is evicted. One more gibibyte is for its logs. */}}
+{{- $request := dict "requests" (dict "ephemeral-storage" (printf "%dGi" (include "varve.cacheGi" .root | add1))) }}
+{{- $resources = mergeOverwrite $request ($resources | default dict | deepCopy) }}
+{{- end }}
+resources: {{- toYaml $resources | nindent 2 }}
 volumeMounts:
   - {name: data, mountPath: /data}
   - {name: config, mountPath: /etc/varve/config, readOnly: true}
@@ -169,6 +175,14 @@ volumeMounts:
   - {name: varve-tmp, mountPath: /tmp}
   {{- end }}
   {{- with $values.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- end }}
+
+{{/* Whether a component caches reads of the archive in its volume `data`, and in how many gibibytes. */}}
+{{- define "varve.hasCache" -}}
+{{- if and .root.Values.archive.url (has .component (list "querier" "ruler")) }}true{{ end }}
+{{- end }}
+{{- define "varve.cacheGi" -}}
+{{- dig "cacheGi" 3 .Values.archive | int }}
 {{- end }}
 
 {{/* The kubelet cannot present a client certificate. */}}
@@ -253,6 +267,9 @@ VARVE_WEB_EXTERNAL_URL: {{ quote . }}
 {{- end }}
 {{- if and $values.archive.url (ne .component "gateway") }}
 VARVE_ARCHIVE_URL: {{ quote $values.archive.url }}
+{{- end }}
+{{- if include "varve.hasCache" . }}
+VARVE_ARCHIVE_CACHE_BYTES_MAX: {{ include "varve.cacheGi" .root }}GiB
 {{- end }}
 {{- if and $values.archive.url $values.archive.copyInterval (eq .component "ingester") }}
 VARVE_ARCHIVE_COPY_INTERVAL: {{ quote $values.archive.copyInterval }}
