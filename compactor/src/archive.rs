@@ -10,8 +10,10 @@ use archive::inbox::Inbox;
 use archive::merges::Merges;
 use archive::store::ArchiveStore;
 use archive::tables::SampleTables;
+use chassis::memory::ProcessMemory;
 use model::{Clock, Failure, FailureKind};
-use tokio::sync::Mutex;
+
+use crate::turns::Turns;
 
 /// An archive, opened for merging. Clones are the same.
 #[derive(Debug, Clone)]
@@ -25,8 +27,8 @@ pub(crate) struct Archive {
     pub(crate) gaps: ArchiveGaps,
     pub(crate) claims: Claims,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Whoever rewrites files has it. Each may take hundreds of megabytes, so they take turns.
-    pub(crate) turn: Arc<Mutex<()>>,
+    /// Each rewrite of files may take hundreds of megabytes, so they take turns.
+    pub(crate) turns: Turns,
 }
 
 impl Archive {
@@ -41,8 +43,13 @@ impl Archive {
             claims: Claims::new(store.clone()),
             store,
             clock,
-            turn: Arc::default(),
+            turns: Turns::within(ProcessMemory::default()),
         }
+    }
+
+    /// The same for a process with a memory limit.
+    pub(crate) fn within(self, memory: ProcessMemory) -> Self {
+        Self { turns: Turns::within(memory), ..self }
     }
 
     /// Fails with a conflict if another compactor has ended this merge.

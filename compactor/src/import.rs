@@ -144,7 +144,7 @@ impl ImportQueue<'_> {
             Some(stored) => stored.for_deleting(&resources.archive.store).await?.1.retention,
             None => resources.retention.clone(),
         };
-        let _turn = resources.archive.turn.lock().await;
+        let _turn = resources.archive.turns.take().await;
         let piece = PieceMerge::open(resources, history, name, manifest, retention);
         Box::pin(Box::pin(piece).await?.run(resources)).await
     }

@@ -51,6 +51,7 @@ mod restore;
 mod retention;
 mod role;
 mod store_failure;
+mod turns;
 mod upkeep;
 mod workers;
 

@@ -226,7 +226,7 @@ impl Merger<'_> {
             if !merge.assisted.insert(offer.key.clone()) {
                 continue;
             }
-            let _turn = self.resources.archive.turn.lock().await;
+            let _turn = self.resources.archive.turns.take().await;
             self.resources.progress.begin(merge.plan.number, merge.plan.day, &tenant);
             // The tenant's claimant merges what is left, and handles its errors.
             if let Err(error) = Box::pin(self.part(merge, &tenant).assist(offer)).await {
@@ -256,7 +256,7 @@ impl Merger<'_> {
         }
         self.resources.progress.begin(number, day, tenant);
         let made = async {
-            let _turn = self.resources.archive.turn.lock().await;
+            let _turn = self.resources.archive.turns.take().await;
             self.part(merge, tenant).merge(tries).await
         };
         let failure = match claim.hold(Box::pin(made)).await {

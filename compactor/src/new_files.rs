@@ -10,15 +10,20 @@ use archive::tables::Partition;
 use model::{Failure, FailureKind, Labels};
 
 use crate::archive::Archive;
+use crate::turns::Turns;
 
 /// Series after which others get a turn, such as the renewal of a claim. If memory answers, nothing else may pause.
 const SERIES_AT_ONCE: u64 = 256;
+
+/// Series after which the free memory is checked again.
+const SERIES_PER_CHECK: u64 = 4_096;
 
 /// Files that take series.
 #[derive(Debug)]
 pub(crate) struct NewFiles<T: Table> {
     table: DeltaTable,
     writer: DayWriter<T>,
+    turns: Turns,
     /// What went in.
     written: SeriesDigest,
 }
@@ -39,7 +44,7 @@ impl<T: Table<Value: Bits>> NewFiles<T> {
         let Archive { store, clock, .. } = archive;
         let (of_writer, columns) = (table.clone(), columns.clone());
         let writer = DayWriter::new(store, of_writer, partition, columns, clock.now_ms());
-        Self { table, writer, written: SeriesDigest::default() }
+        Self { table, writer, turns: archive.turns.clone(), written: SeriesDigest::default() }
     }
 
     /// Writes separate files for each of these ranges.
@@ -67,6 +72,10 @@ impl<T: Table<Value: Bits>> NewFiles<T> {
         labels: &Labels,
         samples: DaySamples<'_, T::Value>,
     ) -> Result<(), Failure> {
+        let is_due = self.written.series.is_multiple_of(SERIES_PER_CHECK);
+        if is_due && !samples.values.is_empty() && self.turns.must_save_memory() {
+            Box::pin(self.writer.save_memory()).await?;
+        }
         self.written.add(labels, samples);
         if self.written.series.is_multiple_of(SERIES_AT_ONCE) {
             tokio::task::yield_now().await;
@@ -83,7 +92,7 @@ impl<T: Table<Value: Bits>> NewFiles<T> {
         self,
         archive: &Archive,
     ) -> Result<(Vec<Arc<DataFile>>, SeriesDigest), Failure> {
-        let Self { table, writer, written } = self;
+        let Self { table, writer, written, .. } = self;
         let files = writer.finish().await?;
         let mut reader = DayReader::<T>::new(&archive.store, table.clone(), &files);
         let (mut found, mut samples) = (SeriesDigest::default(), DayBuffer::default());

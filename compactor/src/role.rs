@@ -150,7 +150,10 @@ impl Compactor {
         let mut stores = self.store.subscribe();
         loop {
             let store = stores.borrow_and_update().clone();
-            let archive = store.map(|store| Archive::new(store, Arc::clone(&self.context.clock)));
+            let archive = store.map(|store| {
+                Archive::new(store, Arc::clone(&self.context.clock))
+                    .within(self.context.memory.clone())
+            });
             tokio::select! {
                 biased;
                 () = self.context.tasks.stopping() => {}

@@ -11,11 +11,10 @@ use futures::{StreamExt as _, stream};
 use tokio::sync::oneshot;
 use tracing::{info, warn};
 
+use crate::turns;
+
 /// The most threads of one compactor.
 const THREADS_MAX: usize = 8;
-
-/// The most memory that merging one range takes.
-const THREAD_BYTES: usize = 1 << 30;
 
 /// Starts threads. The default starts none, as simulations require.
 #[derive(Debug, Clone, Default)]
@@ -49,7 +48,8 @@ impl Workers {
 
     /// How many threads fit into half of the memory that the process has left; at least one.
     fn threads(&self, wanted: usize) -> usize {
-        let fits = |threads: &usize| self.memory.lease().cover(threads * 2 * THREAD_BYTES).is_ok();
+        let fits =
+            |threads: &usize| self.memory.lease().cover(threads * 2 * turns::BYTES_MAX).is_ok();
         (2..=wanted).take_while(fits).last().unwrap_or(1)
     }
 

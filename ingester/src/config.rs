@@ -13,8 +13,6 @@ use config::{
 use head::IDLE_MS_MIN;
 use model::time::millis;
 
-use crate::gate::System;
-
 pub use cluster::ClusterConfig;
 
 /// Ingesters have to keep what is not archived: more than a month of it is a mistake.
@@ -197,7 +195,7 @@ impl Config {
     #[must_use]
     pub fn memory_limit_bytes(&self) -> u64 {
         match self.memory_limit {
-            0 => System::default_memory_limit_bytes(),
+            0 => chassis::memory::default_limit_bytes(),
             bytes => bytes,
         }
     }

@@ -7,6 +7,7 @@
 //! | [`fragments`], [`read_proof`], [`split_reads`] | reads: runs query fragments on the heads; makes them linearizable, and complete during a split |
 //! | [`emptied`] | fails reads that could miss the archived samples of a lost partition |
 //! | [`maintenance`], [`retention_agreement`], [`readmission`], [`idle_series`] | checkpoints, retention, raised retention, and eviction of series that have ended |
+//! | [`relief`] | forecasts the memory of open chunks, and seals them early when it is short |
 //! | [`block_compaction`] | rewrites the chunks of filled windows into blocks |
 //! | [`deletes`] | copies the list of deletes into the partitions, purges them, and erases the node's files |
 //! | [`ref_reuse`] | reuses the refs of series that are gone |
@@ -28,5 +29,6 @@ pub(crate) mod out_of_order;
 mod read_proof;
 pub(crate) mod readmission;
 pub(crate) mod ref_reuse;
+pub(crate) mod relief;
 pub(crate) mod retention_agreement;
 pub(crate) mod split_reads;

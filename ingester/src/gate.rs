@@ -13,25 +13,29 @@
 //! Other nodes lead meanwhile, and go on writing. So a follower has to refuse as well, or the log would break on what
 //! is acknowledged elsewhere.
 //!
-//! Series take most of the memory. So new ones are refused first, a little before all writes are. Their sender is told
+//! Series take most of the memory. So new ones are refused first, by their [future size](pressure). Their sender is told
 //! not to retry: it would repeat the whole request, and its known series would wait behind it. Checkpoints come early,
 //! too: they free what waits to be stored. The exception is a split that is about to make room: see [`deferral`].
 
 mod ballast;
 mod deferral;
+mod pressure;
 
 use std::fmt::Debug;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::{Tasks, process};
+use chassis::Tasks;
+use chassis::memory::{ProcessMemory, needed_bytes, series_limit_bytes};
 use model::{Failure, FailureKind};
 use parking_lot::RwLock;
 use tracing::{info, warn};
 
 pub(crate) use ballast::Ballast;
 use deferral::Deferral;
+use pressure::Followers;
+pub(crate) use pressure::Forecast;
 
 /// Between two measurements. Short enough that neither fills up in between: at 100 MB/s that is
 /// 50 MB, a fifth of the least reserve.
@@ -79,20 +83,21 @@ pub(crate) struct Gate {
 #[derive(Debug)]
 struct Shared {
     measure: Box<dyn Measure>,
-    memory_limit_bytes: u64,
     last: RwLock<Figures>,
     /// What helps when the disk is full.
     relief: RwLock<String>,
     /// Why the node serves neither writes nor reads, however much room it has.
     suspension: RwLock<Option<Failure>>,
     deferral: Deferral,
+    followers: Followers,
 }
 
 /// The process uses more memory than it may for something.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the process uses {used_bytes} bytes of memory, {what} are accepted up to {limit_bytes} \
-     (--ingester.memory-limit; reduce the number of series, add memory, or add nodes)"
+    "the process and its growing series need {used_bytes} bytes of memory, {what} are accepted up to {limit_bytes} \
+     (--ingester.memory-limit; give it at least {} MiB, add nodes, or see /docs/operations/reduce#stop-a-cardinality-explosion)",
+    needed_bytes(*used_bytes) >> 20
 )]
 pub(crate) struct Shortage {
     /// What is refused.
@@ -106,6 +111,11 @@ pub(crate) struct Shortage {
 struct Figures {
     disk: Option<Disk>,
     memory_bytes: Option<u64>,
+    /// The part of it that caches would give up.
+    cached_bytes: u64,
+    /// The most resident memory with which writes are accepted.
+    limit_bytes: u64,
+    forecast: Forecast,
 }
 
 impl Disk {
@@ -122,10 +132,16 @@ impl Disk {
 impl Gate {
     /// An open gate. `memory_limit_bytes` is the most resident memory.
     pub(crate) fn new(measure: Box<dyn Measure>, memory_limit_bytes: u64) -> Self {
-        let last = RwLock::default();
+        let last = RwLock::new(Figures { limit_bytes: memory_limit_bytes, ..Figures::default() });
         let relief = RwLock::new("free disk space, or lower --storage.retention.time and run varve archive retention --apply".to_owned());
-        let (suspension, deferral) = (RwLock::default(), Deferral::default());
-        let shared = Shared { measure, memory_limit_bytes, last, relief, suspension, deferral };
+        let shared = Shared {
+            measure,
+            last,
+            relief,
+            suspension: RwLock::default(),
+            deferral: Deferral::default(),
+            followers: Followers::default(),
+        };
         Self { shared: Arc::new(shared) }
     }
 
@@ -150,7 +166,7 @@ impl Gate {
     /// `Unavailable` with the figures while it may not.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.suspension().map_or(Ok(()), Err)?;
-        let Figures { disk, memory_bytes } = self.last();
+        let Figures { disk, memory_bytes, limit_bytes, .. } = self.last();
         if let Some(disk) = disk.filter(|disk| disk.is_full()) {
             return Err(Failure::new(
                 FailureKind::Unavailable,
@@ -163,7 +179,7 @@ impl Gate {
                 ),
             ));
         }
-        let shortage = shortage(memory_bytes, "writes", self.shared.memory_limit_bytes);
+        let shortage = shortage(memory_bytes, "writes", limit_bytes);
         shortage.map_or(Ok(()), |shortage| {
             let text = shortage.to_string();
             Err(Failure::new(FailureKind::Unavailable, "err-varve-memory-full", text))
@@ -172,7 +188,8 @@ impl Gate {
 
     /// Why a write that may come in may not bring new series; `None` when it may.
     pub(crate) fn series_shortage(&self) -> Option<Shortage> {
-        shortage(self.last().memory_bytes, "new series", self.shared.series_limit_bytes())
+        let last = self.last();
+        shortage(last.projected_bytes(), "new series", series_limit_bytes(last.limit_bytes))
     }
 
     /// What is refused and why, if anything is: all writes, or only new series.
@@ -196,6 +213,12 @@ impl Gate {
         self.last().disk.is_some_and(Disk::is_full)
     }
 
+    /// Whether it is closed because the memory is full.
+    pub(crate) fn is_memory_full(&self) -> bool {
+        let last = self.last();
+        last.memory_bytes > Some(last.limit_bytes)
+    }
+
     /// Whether it will be closed soon, if nothing makes room.
     pub(crate) fn is_near(&self) -> bool {
         self.last().disk.is_some_and(|disk| disk.free_bytes / 2 < disk.reserve_bytes())
@@ -204,16 +227,18 @@ impl Gate {
 
     /// Whether new series would be refused if the process used `bytes` more.
     pub(crate) fn lacks_memory_for(&self, bytes: u64) -> bool {
-        let limit_bytes = self.shared.series_limit_bytes();
-        self.last().memory_bytes.is_some_and(|used| used.saturating_add(bytes) > limit_bytes)
+        let Figures { memory_bytes, limit_bytes, .. } = self.last();
+        memory_bytes
+            .is_some_and(|used| used.saturating_add(bytes) > series_limit_bytes(limit_bytes))
     }
 
     /// The memory that is left for series, and the disk space that is left until the gate [is near](Self::is_near).
     pub(crate) fn free_bytes(&self) -> (u64, u64) {
-        let Figures { disk, memory_bytes } = self.last();
-        let memory = self.shared.series_limit_bytes().saturating_sub(memory_bytes.unwrap_or(0));
+        let last = self.last();
+        let used_bytes = last.projected_bytes().unwrap_or_default();
+        let memory = series_limit_bytes(last.limit_bytes).saturating_sub(used_bytes);
         let spare = |disk: Disk| disk.free_bytes.saturating_sub(2 * disk.reserve_bytes());
-        (memory, disk.map_or(u64::MAX, spare))
+        (memory, last.disk.map_or(u64::MAX, spare))
     }
 
     /// The time until the next measurement.
@@ -231,15 +256,24 @@ impl Gate {
         *self.shared.last.read()
     }
 
-    /// Measures, and accordingly sizes the cache of blocks and closes or opens the gate.
+    /// Measures with an unchanged limit.
+    #[cfg(test)]
     pub(crate) fn measure(&self) {
-        let shared = &self.shared;
+        self.follow(&ProcessMemory::default());
+    }
+
+    /// Measures, and accordingly closes or opens the gate. It takes the limit of `memory`, if that has one.
+    fn follow(&self, memory: &ProcessMemory) {
         let reason = |answer: &Result<(), Failure>| answer.as_ref().err().map(|failure| failure.id);
         let before = reason(&self.check());
-        let (disk, memory_bytes) = (shared.measure.disk(), shared.measure.memory_bytes());
-        *shared.last.write() = Figures { disk, memory_bytes };
-        let free_bytes = shared.series_limit_bytes().saturating_sub(memory_bytes.unwrap_or(0));
-        head::size_block_cache(shared.memory_limit_bytes, free_bytes);
+        let disk = self.shared.measure.disk();
+        let memory_bytes = self.shared.measure.memory_bytes();
+        let limit_bytes = memory.limit_bytes().unwrap_or_else(|| self.last().limit_bytes);
+        let cached_bytes = memory.cached_bytes();
+        head::size_block_cache(limit_bytes);
+        let mut last = self.shared.last.write();
+        *last = Figures { disk, memory_bytes, cached_bytes, limit_bytes, forecast: last.forecast };
+        drop(last);
         let answer = self.check();
         if before == reason(&answer) {
             return;
@@ -251,8 +285,8 @@ impl Gate {
     }
 
     /// Measures at once, and again and again until the node stops.
-    pub(crate) fn watch(&self, tasks: &Tasks) {
-        self.measure();
+    pub(crate) fn watch(&self, memory: ProcessMemory, tasks: &Tasks) {
+        self.follow(&memory);
         let (gate, ticker) = (self.clone(), tasks.ticker());
         let stopping = tasks.stopping();
         tasks.spawn("gate", async move {
@@ -260,17 +294,10 @@ impl Gate {
             loop {
                 tokio::select! {
                     () = &mut stopping => return,
-                    () = ticker.next(gate.interval()) => gate.measure(),
+                    () = ticker.next(gate.interval()) => gate.follow(&memory),
                 }
             }
         });
-    }
-}
-
-impl Shared {
-    /// The most resident memory with which new series are taken.
-    const fn series_limit_bytes(&self) -> u64 {
-        chassis::memory::series_limit_bytes(self.memory_limit_bytes)
     }
 }
 
@@ -283,11 +310,6 @@ impl System {
     /// Measures the volume of `folder` and this process.
     pub(crate) fn new(folder: PathBuf) -> Self {
         Self { folder }
-    }
-
-    /// 85 % of what the process may use; unlimited when that cannot be told.
-    pub(crate) fn default_memory_limit_bytes() -> u64 {
-        process::usable_memory_bytes().map_or(u64::MAX, |bytes| bytes / 100 * 85)
     }
 }
 
@@ -406,6 +428,5 @@ mod tests {
         let system = System::new(std::env::temp_dir());
         assert!(system.disk().is_some_and(|disk| disk.total_bytes >= disk.free_bytes));
         assert!(system.memory_bytes().is_some_and(|used| used > 1 << 20));
-        assert!(System::default_memory_limit_bytes() > 1 << 20);
     }
 }

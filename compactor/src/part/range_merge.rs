@@ -21,9 +21,10 @@ use crate::archive::Archive;
 use crate::error::MergeError;
 use crate::progress::Progress;
 
-/// Shipments that are merged at a time. Each takes 3 MiB for what it reads ahead. If there are more, some are merged into
-/// files of their own first.
+/// The most shipments that are merged at a time. If there are more, some are merged into files of their own first.
 const RUNS_MAX: usize = 160;
+/// The memory into which one run reads ahead.
+const RUN_BYTES: usize = 3 << 20;
 
 /// The inputs and settings of a tenant's part, for any thread.
 #[derive(Debug)]
@@ -64,10 +65,10 @@ impl RangeMerge {
     ) -> Result<MergedRange, MergeError> {
         // What the day has already counts before all shipments.
         let mut runs = self.runs_of(&self.old, metrics);
-        if self.shipments.len() <= RUNS_MAX {
+        if self.shipments.len() <= self.runs_max() {
             runs.extend(self.open(&self.shipments, metrics).await?);
         } else {
-            for group in self.shipments.chunks(RUNS_MAX) {
+            for group in self.shipments.chunks(self.runs_max()) {
                 // No commit names these files, so they are deleted like all garbage.
                 let shipments = self.open(group, metrics).await?;
                 let written = self.write(shipments, metrics, columns, WantedRollups::default());
@@ -82,13 +83,19 @@ impl RangeMerge {
     /// Reads all shipments, and writes nothing.
     pub(super) async fn read_whole(&self) -> Result<(), MergeError> {
         let all = MetricRange::default();
-        for group in self.shipments.chunks(RUNS_MAX) {
+        for group in self.shipments.chunks(self.runs_max()) {
             let runs = self.open(group, &all).await?;
             let mut merge = SeriesMerge::new(runs, self.day.range()).await?;
             let mut day = SeriesDay::default();
             while merge.next(&mut day).await?.is_some() {}
         }
         Ok(())
+    }
+
+    /// The shipments that fit into half of the turn's memory. Fewer than the root of their number would leave more files to merge.
+    fn runs_max(&self) -> usize {
+        let fitting = self.archive.turns.bytes() / 2 / RUN_BYTES;
+        fitting.max(self.shipments.len().isqrt() + 1).min(RUNS_MAX)
     }
 
     /// Opens shipments.

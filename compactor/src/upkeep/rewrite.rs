@@ -26,7 +26,7 @@ pub(super) async fn rest_of<T: Table<Value: Bits>>(
     set: &DaySet,
     kept: &KeptSeries<'_>,
 ) -> Result<Option<Vec<Arc<DataFile>>>, Failure> {
-    let _turn = archive.turn.lock().await;
+    let _turn = archive.turns.take().await;
     let reader = || DayReader::<T>::new(&archive.store, table.clone(), &set.files);
     let mut samples = DayBuffer::default();
     if reader().next_of(&mut samples, |labels| !kept.has(labels)).await?.is_none() {
@@ -57,7 +57,7 @@ pub(super) async fn join<T: Table<Value: Bits>>(
         if !archive.imports.waiting().await?.is_empty() {
             return Ok(());
         }
-        let _turn = archive.turn.lock().await;
+        let _turn = archive.turns.take().await;
         joined.sort_by_key(|set| set.days.first_key_value().map(|(day, _)| *day));
         let (columns, partition) = (columns(&snapshot), Partition::of(*tier, joined[0].last()));
         let ranges = joined.iter().map(|set| ranges_of(set)).max_by_key(MetricRanges::count);

@@ -50,6 +50,8 @@ pub struct DayWriter<T: Table> {
     partition: Partition,
     labels: LabelColumns,
     encodings: ColumnEncodings,
+    /// Whether it takes as little memory as it can.
+    is_frugal: bool,
     /// When this began, by the writer's clock.
     written_ms: i64,
     /// Tells the files from those of other writers.
@@ -106,6 +108,7 @@ impl<T: Table> DayWriter<T> {
             partition: partition.into(),
             labels,
             encodings: T::ENCODINGS,
+            is_frugal: false,
             written_ms,
             id: random_id(),
             ranges: MetricRanges::default(),
@@ -126,6 +129,18 @@ impl<T: Table> DayWriter<T> {
     pub fn with_zstd_level_max(mut self, level: i32) -> Self {
         self.encodings.zstd_level = self.encodings.zstd_level.min(level);
         self
+    }
+
+    /// Continues with as little memory as it can: in another file, with smaller row groups and less compression.
+    ///
+    /// # Errors
+    /// When the store does not take the current file.
+    pub async fn save_memory(&mut self) -> Result<(), ArchiveError> {
+        if std::mem::replace(&mut self.is_frugal, true) {
+            return Ok(());
+        }
+        self.encodings = self.encodings.frugal();
+        self.end_file().await
     }
 
     /// Writes the version file of a day. It has no rows, and its name sorts before all others.
@@ -212,7 +227,7 @@ impl<T: Table> OpenFile<T> {
         let path = Path::from(day.partition.to_string()).join(name);
         let object = day.table.locate(&path);
         let upload = BufWriter::with_capacity(Arc::clone(&day.objects), object.clone(), PART_BYTES)
-            .with_max_concurrency(PARTS_AHEAD);
+            .with_max_concurrency(if day.is_frugal { 1 } else { PARTS_AHEAD });
         let writer = TableWriter::with_encodings(Vec::new(), day.labels.clone(), day.encodings);
         let writer = Box::new(writer.map_err(|error| ArchiveError::of_file(&object, error))?);
         Ok(Self { path, writer, upload: Arc::new(Mutex::new(upload)), object })

@@ -47,7 +47,7 @@ impl FileId {
 impl MemoryCache {
     /// An empty cache of at most `bytes_max`.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { entries: ByteCache::new(bytes_max), bytes_max }
+        Self { entries: ByteCache::yielding(bytes_max), bytes_max }
     }
 
     pub(crate) const fn bytes_max(&self) -> usize {

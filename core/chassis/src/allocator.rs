@@ -3,15 +3,14 @@
 //! The allocator keeps freed pages for some seconds, since most of them are needed again at once. A burst (a
 //! checkpoint of many open chunks, a query over many series) frees hundreds of megabytes in that time, so the kept
 //! pages have a bound as well. Does nothing where another allocator is linked.
-//!
-//! The heap does not use huge pages, because they cost memory without making the node faster.
 
 use std::time::Duration;
 
 use tikv_jemalloc_ctl::{Access, AsName, arenas, epoch, stats};
+use tokio::time::Instant;
 
-use crate::blocking;
 use crate::memory::ProcessMemory;
+use crate::{blocking, process};
 
 /// How long freed pages are kept for reuse, in milliseconds. With a quarter of a second a steady load frees and
 /// faults in the same pages all the time, a twentieth of its CPU.
@@ -21,6 +20,12 @@ const DIRTY_DECAY_MS: isize = 5000;
 const KEPT_BYTES: usize = 32 << 20;
 const KEPT_DIVISOR: usize = 8;
 
+/// While memory is short, they may take this much, or half of what is left.
+const SHORT_KEPT_BYTES: u64 = 4 << 20;
+
+/// The time between two readings of the memory that the process may use.
+const LIMIT_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The time between two looks at the freed pages. Counting them takes 0.2 ms, so at ten looks a second it would be half
 /// of what an idle node does.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -29,7 +34,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const QUIET_INTERVAL: Duration = Duration::from_secs(2);
 const QUIET_BYTES: usize = 256 << 10;
 
-/// The same as long as there are many. A checkpoint frees a hundred megabytes in it.
+/// The same while there are many, or memory is short and in use. A checkpoint frees a hundred megabytes in it.
 const TRIM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many looks in a row have to find many freed pages. A query over many samples frees pages and takes them again all the
@@ -54,28 +59,42 @@ pub fn configure() {
     }
 }
 
-/// Gives freed pages back to the system whenever there are many. They count as used, so it does not wait while
-/// `memory` is short.
+/// Adapts the process to its `memory`: follows the limit, sizes the caches, and gives freed pages back to the system whenever
+/// there are many. They count as used, so it does not wait while memory is short.
 pub async fn trim(memory: ProcessMemory) {
-    let (mut in_a_row, mut active, mut is_quiet) = (0, 0, false);
+    let mut in_a_row = 0;
+    let mut active = 0;
+    let mut pause = LOOK_INTERVAL;
+    let mut limit_read_at = Instant::now();
     loop {
-        let pause = match in_a_row {
-            0 if is_quiet => QUIET_INTERVAL,
-            0 => LOOK_INTERVAL,
-            _ => TRIM_INTERVAL,
-        };
         tokio::time::sleep(pause).await;
+        if limit_read_at.elapsed() >= LIMIT_INTERVAL
+            && let Some(bytes) = process::usable_memory_bytes()
+        {
+            memory.set_usable_bytes(bytes);
+            limit_read_at = Instant::now();
+        }
         let pages = Pages::count();
         let before: usize = std::mem::replace(&mut active, pages.map_or(0, |pages| pages.active));
-        is_quiet = before.abs_diff(active) < QUIET_BYTES && !memory.is_short();
+        let is_quiet = before.abs_diff(active) < QUIET_BYTES;
+        let is_short = memory.is_short();
         in_a_row = if pages.is_some_and(Pages::are_many) { in_a_row + 1 } else { 0 };
-        if in_a_row == LOOKS || (in_a_row > 0 && memory.is_short()) {
+        let are_needed =
+            |pages: Pages| pages.freed as u64 > SHORT_KEPT_BYTES.max(memory.free_bytes() / 2);
+        if in_a_row == LOOKS || is_short && (in_a_row > 0 || pages.is_some_and(are_needed)) {
             in_a_row = 0;
             // It may take a tenth of a second for each gigabyte, so it must not run on a runtime's worker.
             if blocking::run(purge).await.is_err() {
                 return;
             }
         }
+        memory.size_caches();
+        pause = match (is_quiet, is_short) {
+            _ if in_a_row > 0 => TRIM_INTERVAL,
+            (true, false) => QUIET_INTERVAL,
+            (false, true) => TRIM_INTERVAL,
+            _ => LOOK_INTERVAL,
+        };
     }
 }
 

@@ -6,14 +6,16 @@
 //! refused. Leases of less than [`STEP_BYTES`] are free, so ordinary work neither measures nor fails.
 //!
 //! Queries have a higher ceiling, which a [`MemoryGuard`] enforces: a node that is full of series must still show which
-//! ones these are, but the queries' own limit, added to the series, is more than the process may use.
+//! ones these are, but the queries' own limit, added to the series, is more than the process may use. The count of its
+//! series, and the smallest [step](ProcessMemory::step) of background work, have that ceiling too.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
+use tracing::{info, warn};
 
 use crate::process;
 
@@ -26,20 +28,34 @@ const QUERY_STEP_BYTES: usize = 4 << 20;
 /// The most that running queries are assumed to have reserved and not yet written to.
 const UNTOUCHED_BYTES_MAX: usize = 256 << 20;
 
+/// The default limit of writes, in percent of what the process may use.
+const LIMIT_PERCENT: u64 = 85;
+
 /// The ceiling of queries, in percent of what the process may use.
 const QUERY_CEILING_PERCENT: u64 = 92;
 
 /// The time between two measurements of [`ProcessMemory::watch`].
 const WATCH_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The memory limit of a process. Clones are the same. By default there is no limit.
+/// The level from which the kernel is about to kill the process, in percent of what it may use.
+const FATAL_PERCENT: u64 = 95;
+
+/// The time between two attempts of [`ProcessMemory::step`].
+const STEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Caches leave this much memory for new series, or an eighth of their limit if that is less.
+const CACHE_MARGIN_BYTES: u64 = 256 << 20;
+
+/// The memory limit of a process. Clones share it. By default there is no limit.
 #[derive(Debug, Clone, Default)]
 pub struct ProcessMemory(Option<Arc<Budget>>);
 
 #[derive(Debug)]
 struct Budget {
-    limit_bytes: u64,
-    query_ceiling_bytes: u64,
+    /// `--ingester.memory-limit`, if it is set.
+    configured_bytes: Option<u64>,
+    /// The memory that the process may use. A container can be resized while it runs.
+    usable_bytes: AtomicU64,
     resident_bytes: fn() -> Option<u64>,
     leased_bytes: Mutex<u64>,
 }
@@ -48,7 +64,11 @@ struct Budget {
 #[derive(Debug)]
 pub struct MemoryLease {
     memory: ProcessMemory,
+    /// Whether it may grow up to the ceiling of queries.
+    is_urgent: bool,
     bytes: usize,
+    /// The part of `bytes` that other leases must leave alone.
+    charged_bytes: usize,
 }
 
 /// Fails one query before its growth takes the process to the ceiling.
@@ -70,28 +90,78 @@ pub struct MemoryExhausted {
 }
 
 impl ProcessMemory {
-    /// The memory of this process, which refuses writes above `limit_bytes`.
+    /// The memory of this process, which refuses writes above `configured_bytes`, or above [`default_limit_bytes`].
     #[must_use]
-    pub fn new(limit_bytes: u64) -> Self {
+    pub fn new(configured_bytes: Option<u64>) -> Self {
         let usable_bytes = process::usable_memory_bytes().unwrap_or(u64::MAX);
-        let ceiling_bytes = limit_bytes.max(usable_bytes / 100 * QUERY_CEILING_PERCENT);
-        Self::with_ceiling(limit_bytes, ceiling_bytes, process::resident_bytes)
+        Self::within(configured_bytes, usable_bytes, process::resident_bytes)
     }
 
     /// The same with another source for the resident memory. The limit is also the ceiling of queries.
     #[must_use]
     pub fn measured_by(limit_bytes: u64, resident_bytes: fn() -> Option<u64>) -> Self {
-        Self::with_ceiling(limit_bytes, limit_bytes, resident_bytes)
+        Self::within(Some(limit_bytes), limit_bytes, resident_bytes)
     }
 
-    fn with_ceiling(
-        limit_bytes: u64,
-        query_ceiling_bytes: u64,
+    fn within(
+        configured_bytes: Option<u64>,
+        usable_bytes: u64,
         resident_bytes: fn() -> Option<u64>,
     ) -> Self {
-        let (limit_bytes, leased_bytes) = (series_limit_bytes(limit_bytes), Mutex::new(0));
-        let budget = Budget { limit_bytes, query_ceiling_bytes, resident_bytes, leased_bytes };
-        Self(Some(Arc::new(budget)))
+        Self(Some(Arc::new(Budget {
+            configured_bytes,
+            usable_bytes: AtomicU64::new(usable_bytes),
+            resident_bytes,
+            leased_bytes: Mutex::new(0),
+        })))
+    }
+
+    /// The resident memory above which writes are refused, if there is a limit.
+    #[must_use]
+    pub fn limit_bytes(&self) -> Option<u64> {
+        self.0.as_deref().map(Budget::limit_bytes)
+    }
+
+    pub(crate) fn set_usable_bytes(&self, bytes: u64) {
+        let Some(budget) = &self.0 else { return };
+        if budget.usable_bytes.swap(bytes, Ordering::Relaxed) != bytes {
+            info!(bytes, "the memory that the process may use has changed");
+        }
+    }
+
+    /// The memory that is left until new series are refused.
+    #[must_use]
+    pub fn free_bytes(&self) -> u64 {
+        let free = |it: &Budget| it.series_limit_bytes().saturating_sub(it.resident_bytes());
+        self.0.as_deref().map_or(u64::MAX, free)
+    }
+
+    /// The memory of the caches that shrink when it is needed.
+    #[must_use]
+    pub fn cached_bytes(&self) -> u64 {
+        self.0.as_ref().map_or(0, |_| model::cache::yielding_bytes())
+    }
+
+    /// Lets the caches grow into the free memory, or shrinks them before new series are refused.
+    pub(crate) fn size_caches(&self) {
+        let Some(budget) = &self.0 else { return };
+        let limit_bytes = budget.series_limit_bytes();
+        let level_bytes = limit_bytes - CACHE_MARGIN_BYTES.min(limit_bytes / 8);
+        model::cache::fit_into(level_bytes, budget.resident_bytes());
+    }
+
+    /// Waits until the kernel is about to kill the process. Returns the memory that it may use.
+    pub async fn exhausted(&self) -> u64 {
+        let Some(budget) = &self.0 else { return std::future::pending().await };
+        loop {
+            tokio::time::sleep(WATCH_INTERVAL).await;
+            let usable_bytes = budget.usable_bytes.load(Ordering::Relaxed);
+            // A configured limit wins, because `MemoryHigh=` and `ulimit -v` can understate the usable memory.
+            let fatal_bytes = budget.limit_bytes().max(budget.percent(FATAL_PERCENT));
+            if process::anonymous_bytes() > Some(fatal_bytes) {
+                return usable_bytes;
+            }
+        }
     }
 
     /// The guard of a new query.
@@ -102,29 +172,123 @@ impl ProcessMemory {
 
     /// Whether the process is within an eighth of the level at which new series are refused.
     pub(crate) fn is_short(&self) -> bool {
-        let Some(budget) = &self.0 else { return false };
-        (budget.resident_bytes)().is_some_and(|bytes| bytes > budget.limit_bytes / 8 * 7)
+        self.0.as_ref().is_some_and(|it| it.resident_bytes() > it.series_limit_bytes() / 8 * 7)
     }
 
     /// An empty lease.
     #[must_use]
     pub fn lease(&self) -> MemoryLease {
-        MemoryLease { memory: self.clone(), bytes: 0 }
+        MemoryLease { memory: self.clone(), is_urgent: false, bytes: 0, charged_bytes: 0 }
+    }
+
+    /// An empty lease that may grow up to the ceiling of queries, for work that leads out of a shortage.
+    #[must_use]
+    pub fn urgent_lease(&self) -> MemoryLease {
+        let mut lease = self.lease();
+        lease.is_urgent = true;
+        lease
+    }
+
+    /// Allows one step of background work half of the memory that is free or in caches, from `bytes_min` to `bytes_max`.
+    /// Only `bytes_min` is charged, because few steps use all. The call waits until that fits below the ceiling of queries.
+    pub async fn step(&self, bytes_min: usize, bytes_max: usize) -> MemoryLease {
+        let mut has_warned = false;
+        loop {
+            match self.try_step(bytes_min, bytes_max) {
+                Ok(lease) => return lease,
+                Err(error) if !has_warned => warn!("background work waits, because {error}"),
+                Err(_) => {}
+            }
+            has_warned = true;
+            tokio::time::sleep(STEP_INTERVAL).await;
+        }
+    }
+
+    fn try_step(&self, bytes_min: usize, bytes_max: usize) -> Result<MemoryLease, MemoryExhausted> {
+        let leased_bytes = self.0.as_ref().map_or(0, |budget| *budget.leased_bytes.lock());
+        let spare_bytes = self.free_bytes().saturating_add(self.cached_bytes());
+        let half = spare_bytes.saturating_sub(leased_bytes) / 2;
+        let mut lease = self.urgent_lease();
+        lease.cover(bytes_min)?;
+        lease.bytes = usize::try_from(half).unwrap_or(usize::MAX).clamp(bytes_min, bytes_max);
+        Ok(lease)
+    }
+
+    /// [`MemoryLease::watch`] with a new lease.
+    ///
+    /// # Errors
+    /// Those of [`MemoryLease::watch`].
+    pub async fn watch<T>(&self, work: impl Future<Output = T>) -> Result<T, MemoryExhausted> {
+        self.lease().watch(work).await
+    }
+}
+
+impl Budget {
+    fn limit_bytes(&self) -> u64 {
+        self.configured_bytes.unwrap_or_else(|| self.percent(LIMIT_PERCENT))
+    }
+
+    fn series_limit_bytes(&self) -> u64 {
+        series_limit_bytes(self.limit_bytes())
+    }
+
+    fn ceiling_bytes(&self) -> u64 {
+        self.limit_bytes().max(self.percent(QUERY_CEILING_PERCENT))
+    }
+
+    fn percent(&self, percent: u64) -> u64 {
+        self.usable_bytes.load(Ordering::Relaxed) / 100 * percent
+    }
+
+    fn resident_bytes(&self) -> u64 {
+        (self.resident_bytes)().unwrap_or_default()
+    }
+}
+
+impl MemoryLease {
+    /// The memory that the holder may allocate.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Grows the lease to `bytes`. Growth of less than [`STEP_BYTES`] since the last measurement is free.
+    ///
+    /// # Errors
+    /// When the process has no room for it. The lease keeps its size.
+    pub fn cover(&mut self, bytes: usize) -> Result<(), MemoryExhausted> {
+        let is_step = bytes.saturating_sub(self.charged_bytes) >= STEP_BYTES;
+        if let Some(budget) = self.memory.0.as_ref().filter(|_| is_step) {
+            let level_bytes =
+                if self.is_urgent { budget.ceiling_bytes() } else { budget.series_limit_bytes() };
+            let unused_bytes = level_bytes.saturating_sub(budget.resident_bytes());
+            let mut leased_bytes = budget.leased_bytes.lock();
+            let others_bytes = *leased_bytes - self.charged_bytes as u64;
+            let free_bytes = unused_bytes.saturating_sub(others_bytes);
+            let needed_bytes = bytes as u64;
+            if needed_bytes > free_bytes {
+                return Err(MemoryExhausted { needed_bytes, free_bytes });
+            }
+            *leased_bytes = others_bytes + needed_bytes;
+            self.charged_bytes = bytes;
+        }
+        self.bytes = self.bytes.max(bytes);
+        Ok(())
     }
 
     /// Runs `work`, which allocates gradually, and cannot tell how much in advance. It needs as much again afterwards.
     ///
     /// # Errors
     /// When the process has grown meanwhile by more than it has left; `work` is dropped then.
-    pub async fn watch<T>(&self, work: impl Future<Output = T>) -> Result<T, MemoryExhausted> {
-        let Some(budget) = &self.0 else { return Ok(work.await) };
+    pub async fn watch<T>(mut self, work: impl Future<Output = T>) -> Result<T, MemoryExhausted> {
+        let Some(budget) = self.memory.0.clone() else { return Ok(work.await) };
         let exhausted = async {
-            let (mut lease, mut first_bytes) = (self.lease(), None);
+            let mut first_bytes = None;
             loop {
                 tokio::time::sleep(WATCH_INTERVAL).await;
-                let bytes = (budget.resident_bytes)().unwrap_or_default();
+                let bytes = budget.resident_bytes();
                 let grown = bytes.saturating_sub(*first_bytes.get_or_insert(bytes));
-                if let Err(error) = lease.cover(usize::try_from(grown).unwrap_or(usize::MAX)) {
+                if let Err(error) = self.cover(usize::try_from(grown).unwrap_or(usize::MAX)) {
                     return error;
                 }
             }
@@ -134,29 +298,6 @@ impl ProcessMemory {
             done = work => Ok(done),
             error = exhausted => Err(error),
         }
-    }
-}
-
-impl MemoryLease {
-    /// Grows the lease to `bytes`, unless it is less than [`STEP_BYTES`] short of that.
-    ///
-    /// # Errors
-    /// When the process has no room for it. The lease keeps its size.
-    pub fn cover(&mut self, bytes: usize) -> Result<(), MemoryExhausted> {
-        let is_step = bytes.saturating_sub(self.bytes) >= STEP_BYTES;
-        let Some(budget) = self.memory.0.as_ref().filter(|_| is_step) else { return Ok(()) };
-        let resident_bytes = (budget.resident_bytes)().unwrap_or_default();
-        let mut leased_bytes = budget.leased_bytes.lock();
-        let others_bytes = *leased_bytes - self.bytes as u64;
-        let free_bytes =
-            budget.limit_bytes.saturating_sub(resident_bytes).saturating_sub(others_bytes);
-        let needed_bytes = bytes as u64;
-        if needed_bytes > free_bytes {
-            return Err(MemoryExhausted { needed_bytes, free_bytes });
-        }
-        *leased_bytes = others_bytes + needed_bytes;
-        self.bytes = bytes;
-        Ok(())
     }
 }
 
@@ -183,9 +324,8 @@ impl MemoryGuard {
 
     fn check_room(&self, needed_bytes: usize) -> Result<(), Failure> {
         let Some(budget) = &self.memory.0 else { return Ok(()) };
-        let resident_bytes = (budget.resident_bytes)().unwrap_or_default();
-        let used_bytes = resident_bytes.saturating_add(*budget.leased_bytes.lock());
-        let free_bytes = budget.query_ceiling_bytes.saturating_sub(used_bytes);
+        let used_bytes = budget.resident_bytes().saturating_add(*budget.leased_bytes.lock());
+        let free_bytes = budget.ceiling_bytes().saturating_sub(used_bytes);
         if needed_bytes as u64 <= free_bytes {
             return Ok(());
         }
@@ -199,10 +339,22 @@ impl MemoryGuard {
 
 impl Drop for MemoryLease {
     fn drop(&mut self) {
-        if let Some(budget) = self.memory.0.as_ref().filter(|_| self.bytes > 0) {
-            *budget.leased_bytes.lock() -= self.bytes as u64;
+        if let Some(budget) = self.memory.0.as_ref().filter(|_| self.charged_bytes > 0) {
+            *budget.leased_bytes.lock() -= self.charged_bytes as u64;
         }
     }
+}
+
+/// The limit of writes without `--ingester.memory-limit`. There is none if the usable memory is not known.
+#[must_use]
+pub fn default_limit_bytes() -> u64 {
+    process::usable_memory_bytes().map_or(u64::MAX, |bytes| bytes / 100 * LIMIT_PERCENT)
+}
+
+/// The memory that a process must be able to use so that it accepts new series with `used_bytes`.
+#[must_use]
+pub const fn needed_bytes(used_bytes: u64) -> u64 {
+    (used_bytes / series_limit_bytes(LIMIT_PERCENT)).saturating_mul(100)
 }
 
 /// The resident memory up to which new series are accepted: 80 % of what the process may use, if the limit is 85 %.
@@ -212,60 +364,4 @@ pub const fn series_limit_bytes(limit_bytes: u64) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::atomic::AtomicU64;
-
-    use super::*;
-
-    const MIB: usize = 1 << 20;
-
-    #[test]
-    fn leases_share_what_is_not_resident() {
-        let memory = ProcessMemory::measured_by(170 << 20, || Some(100 << 20));
-        let (mut first, mut second) = (memory.lease(), memory.lease());
-        first.cover(20 * MIB).unwrap();
-        first.cover(40 * MIB).unwrap();
-        let expected = MemoryExhausted { needed_bytes: 21 << 20, free_bytes: 20 << 20 };
-        assert_eq!(second.cover(21 * MIB), Err(expected));
-        drop(first);
-        assert_eq!(second.cover(60 * MIB), Ok(()));
-    }
-
-    #[test]
-    fn small_leases_are_granted_above_the_limit() {
-        let mut lease = ProcessMemory::measured_by(1, || Some(u64::MAX)).lease();
-        assert_eq!(lease.cover(STEP_BYTES - 1), Ok(()));
-        assert!(lease.cover(STEP_BYTES).is_err());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn watched_work_ends_before_it_reaches_the_limit() {
-        static RESIDENT: AtomicU64 = AtomicU64::new(0);
-        let grow = || Some(RESIDENT.fetch_add(5 << 20, Ordering::Relaxed));
-        let memory = ProcessMemory::measured_by(170 << 20, grow);
-        assert_eq!(memory.watch(async { 1 }).await, Ok(1));
-        assert!(memory.watch(std::future::pending::<()>()).await.is_err());
-        assert!(RESIDENT.load(Ordering::Relaxed) < 160 << 20);
-    }
-
-    #[test]
-    fn queries_grow_beyond_the_limit_of_writes_up_to_their_ceiling() {
-        let memory = ProcessMemory::with_ceiling(85 << 20, 100 << 20, || Some(90 << 20));
-        let check = |mib, all_mib: usize| memory.guard().check(mib * MIB, MIB, || all_mib * MIB);
-        assert_eq!(check(10, 10), Ok(()));
-        assert_eq!(check(5, 11).unwrap_err().id, "err-varve-total-query-memory");
-        assert_eq!(check(3, 50), Ok(()), "a small query is not checked");
-        assert!(memory.is_short());
-    }
-
-    #[test]
-    fn queries_leave_leased_memory_alone() {
-        let memory = ProcessMemory::measured_by(170 << 20, || Some(100 << 20));
-        let mut lease = memory.lease();
-        lease.cover(50 * MIB).unwrap();
-        assert!(memory.guard().check(21 * MIB, 21 * MIB, || 0).is_err());
-        drop(lease);
-        assert_eq!(memory.guard().check(21 * MIB, 21 * MIB, || 0), Ok(()));
-        assert!(!memory.is_short());
-    }
-}
+mod tests;

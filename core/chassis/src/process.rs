@@ -34,6 +34,11 @@ pub fn resident_bytes() -> Option<u64> {
     field_kib(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
 
+/// The part of [`resident_bytes`] that the kernel cannot reclaim: all but the pages of the program's file.
+pub(crate) fn anonymous_bytes() -> Option<u64> {
+    field_kib(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")
+}
+
 /// Bytes of memory that this process may use: the least of its cgroup's limit, the machine's memory, and what fits into
 /// its address space. `None` if none of them is known.
 #[must_use]

@@ -60,8 +60,8 @@ pub use meta_leader::not_leader;
 // What requests and answers are made of: state machines speak it as well.
 pub use model::append::{AppendAck, RejectReason, Written};
 pub use model::cardinality::{
-    Cardinality, CardinalityMerger, Count, CountedLabel, LABEL_PAIRS_MAX, LabelCardinality,
-    LabelCardinalityMerger, LabelCardinalityQuery, PartialCardinality, SelectedCardinality,
+    Cardinality, CardinalityMerger, Count, CountedLabel, LabelCardinality, LabelCardinalityMerger,
+    LabelCardinalityQuery, PartialCardinality, SelectedCardinality,
 };
 pub use model::exemplar::{Exemplar, SeriesExemplars};
 pub use model::metadata::{FAMILY_KINDS, FamilyMetadata};

@@ -160,10 +160,16 @@ impl Ingester for IngesterService {
     ) -> Result<Response<Self::AskStream>, Status> {
         let request = request.into_inner();
         self.check_cluster(request.scope.as_ref().map_or(&[], |scope| &scope.cluster))?;
+        let continues_names = request.continues_names;
         let (question, scope) = decode_question(request).map_err(|error| malformed(&error))?;
         let (partitions, slot) = (scope.partitions.clone(), scope.proof.clone());
         let answer = self.node.ask(question, scope).await;
         let answer = answer.map_err(|refusal| self.refuse(refusal, &partitions))?;
+        if let Some(upto) = answer.cardinality.upto.as_ref().filter(|_| !continues_names)
+            && upto.is_within_name()
+        {
+            return Err(self.refuse(NodeError::Final(too_many_values(&upto.name)), &partitions));
+        }
         let proof = encode_proof(slot.as_ref());
         let proof = proof.map(|proof| pb::AskReply { proof: Some(proof), ..Default::default() });
         let replies = proof.into_iter().chain(encode_answer(answer));
@@ -254,6 +260,14 @@ fn check_complete(message: &FragmentMessage, needed_ms: TimestampMs) -> Result<(
 
 fn malformed(error: &MessageError) -> Status {
     grpc::status(&error.of_call())
+}
+
+/// The response to a caller up to 0.5.0, which would take a part of a label's values for all of them.
+fn too_many_values(name: &str) -> Failure {
+    let text = format!(
+        "label {name:?} has too many values for this querier's version; use a querier that is upgraded"
+    );
+    Failure::new(FailureKind::Execution, "err-varve-cardinality-size", text)
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use model::storage::StorageError;
 use model::{Day, TimeRange, TimestampMs};
 
 use crate::sealed_chunks::{WINDOW_MS, window_hour, window_start_ms};
+use crate::spill::Spiller;
 use crate::state::{State, StoreView};
 
 pub use changed::{ChangedLabels, ChangedSamples, ChangedSeries};
@@ -41,13 +42,13 @@ pub(crate) fn left_by(closed: &ClosedDays, hour: i32) -> u64 {
 impl State {
     /// Closes the windows that end at `before_ms` or earlier. Not while the partition is split, since its copy would go
     /// on with them; whoever proposed this tries again.
-    pub(crate) fn close(&mut self, before_ms: TimestampMs) {
+    pub(crate) fn close(&mut self, before_ms: TimestampMs, spiller: Spiller<'_>) {
         if self.ownership.split.is_some() {
             return;
         }
         let closed_ms = self.closed.last().before_ms;
         let before_ms = window_start_ms(before_ms).max(closed_ms);
-        self.seal_before(before_ms);
+        self.seal_before(before_ms, spiller);
         let hours = window_hour(closed_ms)..window_hour(before_ms);
         let windows =
             self.sealed.windows().range(hours).map(|(hour, _)| i64::from(*hour) * HOUR_MS);

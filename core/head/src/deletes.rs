@@ -201,7 +201,7 @@ impl Deletes {
 
 impl State {
     /// Replaces the list by a newer one.
-    pub(crate) fn set_deletes(&mut self, list: DeleteList) {
+    pub(crate) fn set_deletes(&mut self, list: DeleteList, store: &StoreView<'_>) {
         if list.version <= self.deletes.list.version {
             return;
         }
@@ -212,7 +212,7 @@ impl State {
         self.deletes.counts.retain(|id, _| list.get(*id).is_some());
         for delete in list.deletes.iter().filter(|delete| delete.state.is_irreversible()) {
             if !self.deletes.positions.contains_key(&delete.id) {
-                self.begin_purge(&bounded(delete));
+                self.begin_purge(&bounded(delete), store);
             }
         }
         let missed = self.deletes.unpurged().filter_map(|(delete, _)| delete.ended_version).max();

@@ -128,12 +128,20 @@ impl Head {
     #[must_use]
     pub fn idle_pages(&self, idle_ms: i64) -> Vec<u32> {
         let state = self.read();
+        let mut numbers = state.unsealed_idle_pages(idle_ms);
         // Old samples may still be coming, from a sender that is behind: so nothing must have come between two checkpoints.
-        let resting = state.pages.iter().filter(|(_, page)| page.changed < state.progress.durable);
-        let idle = resting.filter(|(number, page)| {
-            state.is_idle(*number, page, idle_ms) && !state.is_sealed(*number, page)
-        });
-        idle.map(|(number, _)| number).collect()
+        let is_resting = |page: &Page| page.changed < state.progress.durable;
+        numbers.retain(|number| state.pages.page(*number).is_some_and(is_resting));
+        numbers
+    }
+
+    /// For a node that accepts no writes, and so takes no checkpoints: evicts the pages that may be, and returns the idle ones
+    /// that must be sealed first.
+    #[must_use]
+    pub fn evict_now(&self, idle_ms: i64) -> Vec<u32> {
+        let mut state = self.state.write();
+        state.evict();
+        state.unsealed_idle_pages(idle_ms)
     }
 }
 
@@ -193,6 +201,13 @@ impl State {
         }
     }
 
+    fn unsealed_idle_pages(&self, idle_ms: i64) -> Vec<u32> {
+        let idle = self.pages.iter().filter(|(number, page)| {
+            self.is_idle(*number, page, idle_ms) && !self.is_sealed(*number, page)
+        });
+        idle.map(|(number, _)| number).collect()
+    }
+
     fn evictable(&self) -> Vec<u32> {
         let durable = self.progress.durable;
         let pages = self.pages.iter().filter(|(number, page)| {
@@ -214,10 +229,14 @@ impl State {
         self.exemplars.iter().map(|(_, series, _)| series / PAGE_LEN)
     }
 
+    /// The time from which idleness is measured.
+    pub(crate) fn present_ms(&self) -> TimestampMs {
+        self.counters.newest_ms.max(self.evicted.present_ms.load(Ordering::Relaxed))
+    }
+
     /// Whether a page gets no new series, and all of its samples are `idle_ms` older than the partition's newest.
     fn is_idle(&self, number: u32, page: &Page, idle_ms: i64) -> bool {
-        let present_ms = self.evicted.present_ms.load(Ordering::Relaxed);
-        let before_ms = self.counters.newest_ms.max(present_ms).saturating_sub(idle_ms);
+        let before_ms = self.present_ms().saturating_sub(idle_ms);
         refs_of(number).end <= self.counters.next_ref
             && !self.reuse.is_filling(number)
             && page.open_chunks().iter().all(|open| open.last_ms() < before_ms)

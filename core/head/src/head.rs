@@ -19,7 +19,7 @@ use crate::evicted::PairReader;
 use crate::extent::{AtomicExtent, Extent};
 use crate::new_series::{ReachedLimit, SeriesLimits};
 use crate::reply::HeadReply;
-use crate::sealed_chunks::{self, ChunkKey, ChunkMap};
+use crate::sealed_chunks::ChunkKey;
 use crate::split::Ownership;
 use crate::state::{ApplyError, State, StoreView};
 
@@ -267,21 +267,6 @@ impl Head {
         *self.digest.lock()
     }
 
-    /// Writes sealed chunks to the store. They stay readable in memory until they are there.
-    pub(crate) fn spill(&self, chunks: &ChunkMap) {
-        let mut batch = self.store.batch();
-        // Twice the key also covers the engine's framing of a row.
-        batch
-            .reserve(chunks.values().map(|value| value.len() + 2 * sealed_chunks::KEY_BYTES).sum());
-        sealed_chunks::put_chunks(&mut batch, self.state_id(), chunks);
-        let stored = self.store.write(batch);
-        if let Err(error) = &stored {
-            let partition = self.partition.0;
-            tracing::error!(partition, %error, "failed to store sealed chunks; keeping them in memory");
-        }
-        self.state.write().sealed.spilled(stored.is_ok());
-    }
-
     /// Deletes the windows that a durable checkpoint no longer has. Tests run concurrent work in `before_delete`.
     pub(crate) fn finish_checkpoint(
         &self,
@@ -392,6 +377,9 @@ impl Machine for Head {
     }
 
     fn reload(&self, state_id: u64) -> Result<(), StorageError> {
+        /// A partition is in memory twice while it is reloaded, so the heads of a process take turns.
+        static RELOADING: Mutex<()> = Mutex::new(());
+        let _turn = RELOADING.lock();
         let read = State::restore(self.partition, &self.store_as(state_id));
         let new = read.map_err(|error| match error {
             HeadError::Storage(error) => error,

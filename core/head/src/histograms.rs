@@ -20,11 +20,12 @@ use crate::ref_map::RefMap;
 use crate::sealed_chunks::{
     ChunkContent, ChunkKey, ChunkKind, ChunkOrigin, SealedChunks, window_hour,
 };
+use crate::spill::Spiller;
 
 /// Late samples that a series gathers before they are sealed.
 const LATE_SAMPLES: usize = 32;
 /// Bytes of an open chunk beyond which it is sealed, so that wide histograms do not fill the memory.
-const OPEN_BYTES: usize = 32 << 10;
+pub(crate) const OPEN_BYTES: usize = 32 << 10;
 /// Enough for their cache misses to overlap, and few enough to stay in the first-level cache.
 pub(crate) const PREFETCHED_SERIES: usize = 32;
 
@@ -62,6 +63,16 @@ impl SeriesHistograms {
     /// The open chunk with its first timestamp, unless it is empty.
     pub(crate) fn open(&self) -> Option<(TimestampMs, &[u8])> {
         (self.open.samples() > 0).then(|| (self.first_ms, self.open.bytes()))
+    }
+
+    /// The open chunk, which may be empty.
+    pub(crate) const fn open_chunk(&self) -> &HistogramChunk {
+        &self.open
+    }
+
+    /// The time from the first sample of the open chunk to `last_ms`.
+    pub(crate) const fn open_for_ms(&self, last_ms: TimestampMs) -> u64 {
+        last_ms.abs_diff(self.first_ms)
     }
 
     /// The last sample of the open chunk.
@@ -248,6 +259,7 @@ impl Histograms {
         &mut self,
         index: u64,
         sealed: &mut SealedChunks,
+        spiller: &mut Spiller<'_>,
         is_idle: impl Fn(u32) -> bool,
     ) {
         let dirty = &mut self.dirty;
@@ -255,6 +267,7 @@ impl Histograms {
             if !is_idle(series) {
                 return true;
             }
+            spiller.relieve(sealed);
             dirty.mark(series);
             own.seal_open(series, index, sealed);
             own.seal_late(series, TimestampMs::MAX, index, sealed);
@@ -268,9 +281,11 @@ impl Histograms {
         before_ms: TimestampMs,
         index: u64,
         sealed: &mut SealedChunks,
+        spiller: &mut Spiller<'_>,
     ) {
         let dirty = &mut self.dirty;
         self.series.retain(|series, own| {
+            spiller.relieve(sealed);
             let is_open_older = own.open.samples() > 0 && own.first_ms < before_ms;
             if is_open_older {
                 own.seal_open(series, index, sealed);

@@ -119,11 +119,6 @@ impl Index {
         &self.names[name.0 as usize].pairs
     }
 
-    /// Those of them that series in memory have.
-    pub(crate) fn pairs_in_memory(&self, name: NameId) -> impl Iterator<Item = PairId> {
-        self.pairs_of(name).iter().copied().filter(|pair| !self.postings(*pair).is_empty())
-    }
-
     /// Label names of a tenant, in no particular order.
     pub(crate) fn names(&self, tenant: TenantNumber) -> impl Iterator<Item = NameId> {
         let used = move |name: &Name| name.tenant == tenant && !name.pairs.is_empty();
@@ -219,6 +214,11 @@ impl Index {
     /// The number of pairs.
     pub(crate) fn pair_count(&self) -> usize {
         self.by_pair.len()
+    }
+
+    /// One more than the greatest number of a pair.
+    pub(crate) const fn pair_ids(&self) -> usize {
+        self.pairs.len()
     }
 
     /// Bytes on the heap.

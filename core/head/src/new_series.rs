@@ -83,23 +83,30 @@ impl State {
         Ok(refs)
     }
 
-    /// How many more series a tenant may have here if `series_max` are the most; any number while that is not known.
-    pub(crate) fn room(&self, tenant: &TenantId, series_max: u32) -> usize {
-        let count = self.counted_series(tenant);
-        count.map_or(usize::MAX, |count| series_max.saturating_sub(count) as usize)
+    /// The number of series that a tenant may add under `series_max`; any number while that is not known. The idle ones
+    /// are counted only if it wants more than it has room for without them.
+    fn room(&self, tenant: &TenantId, series_max: u32, wanted: usize) -> usize {
+        let room = |count: u32| series_max.saturating_sub(count) as usize;
+        let number = self.index.find_tenant(tenant.as_str());
+        let root = number.and_then(|number| self.index.root(number));
+        let in_memory = root.map_or(0, |root| self.index.postings(root).len());
+        if wanted <= room(in_memory) {
+            return room(in_memory);
+        }
+        self.counted_series(tenant).map_or(usize::MAX, room)
     }
 
-    /// How many series of a tenant take room: not those that are evicted, or only here for their exemplars. `None` while some
-    /// belong to another partition, because they are not told apart before they are forgotten.
+    /// The series of a tenant that take room: not those that are idle, evicted, or only here for their exemplars. `None` while
+    /// some belong to another partition, because they are not told apart before they are forgotten.
     pub(crate) fn counted_series(&self, tenant: &TenantId) -> Option<u32> {
         if self.ownership.foreign_from_page.is_some() {
             return None;
         }
-        let number = self.index.find_tenant(tenant.as_str());
-        let root = number.and_then(|number| self.index.root(number));
-        let count = root.map_or(0, |root| self.index.postings(root).len());
-        let without_samples = number.and_then(|number| self.without_samples.get(&number));
-        Some(count.saturating_sub(without_samples.copied().unwrap_or_default()))
+        let Some(number) = self.index.find_tenant(tenant.as_str()) else { return Some(0) };
+        let Some(root) = self.index.root(number) else { return Some(0) };
+        let without_samples = self.without_samples.get(&number).copied().unwrap_or_default();
+        let ended = self.idle_series(root).max(without_samples);
+        Some(self.index.postings(root).len().saturating_sub(ended))
     }
 
     /// Which limit keeps each of a frame's new series out, in the frame's order; `None` when all fit. What is there
@@ -110,7 +117,9 @@ impl State {
         frame: &FrameView<'_>,
         limits: SeriesLimits,
     ) -> Option<Vec<Option<ReachedLimit>>> {
-        let room = limits.of_tenant.map_or(usize::MAX, |series_max| self.room(tenant, series_max));
+        let room = limits
+            .of_tenant
+            .map_or(usize::MAX, |series_max| self.room(tenant, series_max, frame.new_series()));
         // As with a tenant's series, nobody knows how many are the partition's own before the others are forgotten.
         let of_metric = limits.of_metric.filter(|_| self.ownership.foreign_from_page.is_none());
         if frame.new_series() <= room && of_metric.is_none() {
@@ -168,11 +177,13 @@ impl State {
         each.collect()
     }
 
-    /// How many series a metric has here, with those that are only here for their exemplars.
+    /// The number of a metric's series in memory that are not idle.
     fn metric_series(&self, tenant: Option<TenantNumber>, metric: &str) -> u32 {
         let name = tenant.and_then(|tenant| self.index.find_name(tenant, METRIC_NAME));
         let pair = name.and_then(|name| self.index.find_pair(name, metric));
-        pair.map_or(0, |pair| self.index.postings(pair).len())
+        pair.map_or(0, |pair| {
+            self.index.postings(pair).len().saturating_sub(self.idle_series(pair))
+        })
     }
 
     /// Of a frame's new series those that are there already, in the frame's order.
@@ -275,6 +286,7 @@ impl State {
 
     /// Makes a series' labels unknown again.
     pub(crate) fn leave(&mut self, fingerprint: u64, series: u32) {
+        self.idle.invalidate();
         if let Ok(found) = self.by_fingerprint.find_entry(fingerprint, |other| *other == series) {
             found.remove();
         }

@@ -35,9 +35,9 @@ impl Default for RowsVersion {
     }
 }
 
-impl<K: Copy + Eq + Hash, V: ?Sized> ReadCache<K, V> {
+impl<K: Copy + Eq + Hash + Send + 'static, V: ?Sized + Send + Sync + 'static> ReadCache<K, V> {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { entries: ByteCache::new(bytes_max), used_bytes: AtomicU64::new(0) }
+        Self { entries: ByteCache::yielding(bytes_max), used_bytes: AtomicU64::new(0) }
     }
 
     pub(crate) fn resize(&self, bytes_max: usize) {

@@ -20,6 +20,7 @@ use model::{Day, TimestampMs};
 use crate::append::seal;
 use crate::pages::Page;
 use crate::sealed_chunks::{ChunkKey, WINDOW_MS, window_hour, window_start_ms};
+use crate::spill::Spiller;
 use crate::state::{State, StoreView};
 
 /// A series is idle when its newest sample is this much older than the partition's newest.
@@ -40,7 +41,8 @@ impl State {
         if self.has_archive() {
             self.exemplars.drop_before(before_ms);
             // A series may stay for its exemplars, but not with old samples in its open chunk.
-            self.seal_before(before_ms);
+            // These chunks are dropped at once.
+            self.seal_before(before_ms, Spiller::NONE);
         }
         self.changes.drop_before(self.counters.applied, before_ms);
         self.sealed.drop_before(window_hour(before_ms));
@@ -56,7 +58,7 @@ impl State {
             self.drop_evicted_before(before_ms, store)?;
             self.drop_series(before_ms);
         }
-        self.seal_idle();
+        self.seal_idle(Spiller::to(store));
         self.deletes.refresh();
         Ok(())
     }
@@ -172,35 +174,36 @@ impl State {
         self.by_fingerprint.shrink_to_fit(|series| pages.fingerprint(*series));
     }
 
-    fn seal_idle(&mut self) {
+    fn seal_idle(&mut self, mut spiller: Spiller<'_>) {
         let idle_before_ms = self.counters.newest_ms.saturating_sub(IDLE_MS);
         let index = self.counters.applied;
-        self.seal_open(|open| open.last_ms() < idle_before_ms);
+        self.seal_open(&mut spiller, |open| open.last_ms() < idle_before_ms);
         let pages = &self.pages;
         let last_ms = |series| pages.find(series).map(|(page, at)| page.open(at).last_ms());
         let is_idle = |series| last_ms(series).is_none_or(|last_ms| last_ms < idle_before_ms);
-        self.histograms.seal_idle(index, &mut self.sealed, is_idle);
+        self.histograms.seal_idle(index, &mut self.sealed, &mut spiller, is_idle);
         let changed = self.late.seal_idle(index, &mut self.sealed, &mut self.starts, is_idle);
         self.mark_changed(&changed);
     }
 
     /// Seals all that the series of these pages hold, so that the pages can be evicted.
-    pub(crate) fn seal_pages(&mut self, mut numbers: Vec<u32>) {
+    pub(crate) fn seal_pages(&mut self, mut numbers: Vec<u32>, spiller: Spiller<'_>) {
         numbers.sort_unstable();
         numbers.dedup();
         let pages =
             numbers.iter().filter_map(|number| Some(self.pages.page(*number)?.refs(*number)));
         let refs: Vec<u32> = pages.flatten().map(|(series, _)| series).collect();
-        self.seal_series(&refs);
+        self.seal_series(&refs, spiller);
     }
 
     /// Seals all that these series hold; refs ascend.
-    pub(crate) fn seal_series(&mut self, refs: &[u32]) {
+    pub(crate) fn seal_series(&mut self, refs: &[u32], mut spiller: Spiller<'_>) {
         let index = self.counters.applied;
         let is_listed = |series: u32| refs.binary_search(&series).is_ok();
-        self.histograms.seal_idle(index, &mut self.sealed, is_listed);
+        self.histograms.seal_idle(index, &mut self.sealed, &mut spiller, is_listed);
         self.late.seal_idle(index, &mut self.sealed, &mut self.starts, is_listed);
         for series in refs.iter().copied() {
+            spiller.relieve(&mut self.sealed);
             let Some((page, at)) = self.pages.find_mut(series) else { continue };
             page.changed = self.progress.epoch;
             let open = page.open_mut(at);
@@ -214,19 +217,22 @@ impl State {
     }
 
     /// Seals everything that is older than `before_ms`, which is the end of a window.
-    pub(crate) fn seal_before(&mut self, before_ms: TimestampMs) {
+    pub(crate) fn seal_before(&mut self, before_ms: TimestampMs, mut spiller: Spiller<'_>) {
         let index = self.counters.applied;
-        self.seal_open(|open| open.first_ms().is_some_and(|first_ms| first_ms < before_ms));
-        self.histograms.seal_before(before_ms, index, &mut self.sealed);
+        self.seal_open(&mut spiller, |open| {
+            open.first_ms().is_some_and(|first_ms| first_ms < before_ms)
+        });
+        self.histograms.seal_before(before_ms, index, &mut self.sealed, &mut spiller);
         let (sealed, starts) = (&mut self.sealed, &mut self.starts);
         let changed = self.late.seal_before(before_ms, index, sealed, starts);
         self.mark_changed(&changed);
     }
 
     /// Seals the open float chunks of which `is_due` is true.
-    fn seal_open(&mut self, is_due: impl Fn(&XorChunk) -> bool) {
+    fn seal_open(&mut self, spiller: &mut Spiller<'_>, is_due: impl Fn(&XorChunk) -> bool) {
         let (index, epoch) = (self.counters.applied, self.progress.epoch);
         for (number, page) in self.pages.iter_mut() {
+            spiller.relieve(&mut self.sealed);
             let places: Vec<(u32, usize)> = page.refs(number).collect();
             for (series, at) in places {
                 let open = page.open_mut(at);

@@ -30,7 +30,7 @@ pub const WINDOW_HOURS: i32 = 2;
 /// The same in milliseconds.
 pub(crate) const WINDOW_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 /// Chunks are written to the store when they take this much together.
-const SPILL_BYTES: usize = 1 << 20;
+pub(crate) const SPILL_BYTES: usize = 1 << 20;
 /// Bytes of a key, but for the entry at its end that some have.
 pub(crate) const KEY_BYTES: usize = 24;
 /// Bytes of a value before the chunk.

@@ -22,6 +22,7 @@ mod label_cardinality;
 mod label_texts;
 mod labels;
 pub(crate) mod matching;
+mod pair_counter;
 mod pieces;
 pub(crate) mod plan;
 mod prematch;

@@ -24,6 +24,7 @@ use crate::evicted::EvictedPages;
 use crate::exemplars::{ExemplarOutcome, Exemplars};
 use crate::forwarding::Forwarding;
 use crate::histograms::Histograms;
+use crate::idle_counts::IdleCounts;
 use crate::index::{Index, TenantNumber};
 use crate::late_samples::LateSamples;
 use crate::metadata::{Metadata, NO_TIME_MS};
@@ -33,6 +34,7 @@ use crate::records::ReplicatedRecords;
 use crate::ref_reuse::{Generation, RefReuse};
 use crate::reply::HeadReply;
 use crate::sealed_chunks::{SealedChunks, window_hour};
+use crate::spill::Spiller;
 use crate::split::ownership::Ownership;
 use crate::start_timestamps::StartTimestamps;
 
@@ -61,6 +63,7 @@ pub(crate) struct State {
     pub(crate) changes: Changes,
     /// How many series of a tenant had only exemplars left, when that was last looked at. Each replica's own.
     pub(crate) without_samples: BTreeMap<TenantNumber, u32>,
+    pub(crate) idle: IdleCounts,
     /// Ref by fingerprint, of the series in memory.
     pub(crate) by_fingerprint: HashTable<u32>,
     /// Pages in which series came or went.
@@ -147,6 +150,7 @@ impl Default for State {
             deletes: Deletes::default(),
             changes: Changes::default(),
             without_samples: BTreeMap::new(),
+            idle: IdleCounts::default(),
             by_fingerprint: HashTable::new(),
             series_dirty: DirtyPages::default(),
             progress: Progress {
@@ -189,7 +193,7 @@ impl State {
             Command::EndSplit(end) => self.end_split(end),
             Command::ForgetForeign { series } => self.forget_foreign(series, store)?,
             Command::Release(release) => self.release(&release, store)?,
-            Command::Close { before_ms } => self.close(before_ms),
+            Command::Close { before_ms } => self.close(before_ms, Spiller::to(store)),
             Command::Receipt(receipt) => self.receive(&receipt, store)?,
             Command::ForgetArchive => self.closed.forget_archive(),
             Command::KeepWindow { start_ms, series } => self.closed.keep(start_ms, series),
@@ -199,9 +203,9 @@ impl State {
             }
             Command::Forwarded(positions) => self.forwarding.advance(positions),
             Command::ReuseRefs(step) => self.advance_reuse(step),
-            Command::SealPages(pages) => self.seal_pages(pages),
+            Command::SealPages(pages) => self.seal_pages(pages, Spiller::to(store)),
             Command::Readmit { from_ms } => self.readmit(from_ms, store)?,
-            Command::Deletes(list) => self.set_deletes(list),
+            Command::Deletes(list) => self.set_deletes(list, store),
             Command::Purge => self.purge(store)?,
         }
         Ok(HeadReply::default())

@@ -26,6 +26,7 @@ mod records;
 mod ref_reuse;
 mod select;
 mod semantics;
+mod series_limits;
 mod shipments;
 mod split;
 

@@ -1,19 +1,21 @@
-//! What makes the series of a tenant so many, put together from what each node counts.
+//! The causes of a tenant's series, put together from the counts of each node.
 //!
 //! ```text
-//!  each node ─► PartialCardinality: the next label names, with all values ─► CardinalityMerger ─► Cardinality
-//!     ▲                                                                             │
-//!     └────────────────── names after the last one that all have told ◄─────────────┘
+//!  each node ─► PartialCardinality: the next label pairs ─► CardinalityMerger ─► Cardinality
+//!     ▲                                                            │
+//!     └────────── pairs after the last position that all have reached ◄──┘
 //! ```
 //!
-//! A value that two partitions have is still one value, so numbers of values do not add up: the values
-//! themselves have to meet. They do so some names at a time, so that a question takes the memory of
-//! [`LABEL_PAIRS_MAX`] pairs from each node, or that of the one name with the most values.
+//! A value that two partitions have is still one value, so numbers of values do not add up: the values themselves have to
+//! meet. They do so in passes of bounded size, in the order of [`PairPosition`].
 
 mod labels;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::ops::RangeInclusive;
+
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::TimeRange;
 use crate::labels::METRIC_NAME;
@@ -23,8 +25,18 @@ pub use labels::{
     labels_too_large,
 };
 
-/// After how many label pairs a partial answer ends, with the name that it is at.
-pub const LABEL_PAIRS_MAX: usize = 1 << 16;
+/// The size of a node's answer in one pass, unless it has millions of label pairs.
+pub const PASS_BYTES: usize = 7 << 20;
+
+/// A place among label pairs, which are ordered by their names, and then by the [hashes](value_hash) of their values. So a
+/// name with many values can be counted in several passes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PairPosition {
+    /// The label name.
+    pub name: String,
+    /// The hash of a value.
+    pub hash: u64,
+}
 
 /// What the series of a tenant are made of.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -67,8 +79,8 @@ pub struct PartialCardinality {
     pub range: Option<TimeRange>,
     /// Label names, ascending.
     pub labels: Vec<LabelCardinality>,
-    /// The last name that was looked at, if there are others after it.
-    pub upto: Option<String>,
+    /// The last position that was counted, if there may be pairs after it.
+    pub upto: Option<PairPosition>,
 }
 
 /// One label name.
@@ -76,9 +88,9 @@ pub struct PartialCardinality {
 pub struct LabelCardinality {
     /// The name.
     pub name: String,
-    /// The bytes of memory that it takes.
+    /// The bytes of memory that it takes, if this pass begins the name.
     pub bytes: u64,
-    /// All of its values by the series that have them, in no particular order.
+    /// Its values in this pass, by the series that have them, in no particular order.
     pub values: Vec<Count>,
 }
 
@@ -87,17 +99,26 @@ pub struct LabelCardinality {
 pub struct CardinalityMerger {
     found: Cardinality,
     pages: LabelPages,
+    /// The name that was counted last, which the next pass may continue.
+    last: Option<NameTotals>,
     metrics: Largest,
     values: Largest,
     bytes: Largest,
     pairs: Largest,
 }
 
-/// Joins what several have told of label names, some names at a time.
+#[derive(Debug)]
+struct NameTotals {
+    name: String,
+    values: u64,
+    bytes: u64,
+}
+
+/// Joins the answers of several nodes, pass by pass.
 #[derive(Debug, Default)]
 struct LabelPages {
-    /// The last name that all have told.
-    counted: Option<String>,
+    /// The last position that all have reached.
+    counted: Option<PairPosition>,
 }
 
 /// The largest of all counts that are offered, with their names.
@@ -108,19 +129,59 @@ struct Largest {
     heap: BinaryHeap<Reverse<(u64, Reverse<String>)>>,
 }
 
+/// The hash by which the values of a label are ordered. All versions must agree on it.
+#[must_use]
+pub fn value_hash(value: &str) -> u64 {
+    xxh3_64(value.as_bytes())
+}
+
+impl PairPosition {
+    /// The position after all values of `name`.
+    #[must_use]
+    pub fn end_of(name: impl Into<String>) -> Self {
+        Self { name: name.into(), hash: u64::MAX }
+    }
+
+    /// Whether values of its name may follow.
+    #[must_use]
+    pub const fn is_within_name(&self) -> bool {
+        self.hash < u64::MAX
+    }
+
+    /// The hashes of the values of `name` in a pass that begins `after` one position and ends with `upto`, if there are any.
+    #[must_use]
+    pub fn hashes(
+        name: &str,
+        after: Option<&Self>,
+        upto: Option<&Self>,
+    ) -> Option<RangeInclusive<u64>> {
+        let first = match after {
+            Some(after) if name < after.name.as_str() => return None,
+            Some(after) if name == after.name => after.hash.checked_add(1)?,
+            _ => 0,
+        };
+        let last = match upto {
+            Some(upto) if name > upto.name.as_str() => return None,
+            Some(upto) if name == upto.name => upto.hash,
+            _ => u64::MAX,
+        };
+        Some(first..=last)
+    }
+}
+
 impl CardinalityMerger {
     /// Has counted nothing yet; each list will have the `top` largest.
     #[must_use]
     pub fn new(top: usize) -> Self {
         let [metrics, values, bytes, pairs] = std::array::from_fn(|_| Largest::new(top));
         let pages = LabelPages::default();
-        Self { found: Cardinality::default(), pages, metrics, values, bytes, pairs }
+        Self { found: Cardinality::default(), pages, last: None, metrics, values, bytes, pairs }
     }
 
-    /// The name after which the next answers have to begin; `None` for the first ones.
+    /// The position after which the next answers have to begin; `None` for the first ones.
     #[must_use]
-    pub fn counted(&self) -> Option<&str> {
-        self.pages.counted.as_deref()
+    pub const fn counted(&self) -> Option<&PairPosition> {
+        self.pages.counted.as_ref()
     }
 
     /// Adds the answers of all nodes. Tells whether there is more to ask for.
@@ -130,15 +191,19 @@ impl CardinalityMerger {
             self.found.open_chunks = self.found.open_chunks.saturating_add(*open_chunks);
             self.found.range = hull(self.found.range, *range);
         }
-        let (labels, upto) = self.pages.join(answers);
-        labels.for_each(|label| self.count(label));
-        upto.is_some()
+        self.pages.join(answers).for_each(|label| self.count(label));
+        self.counted().is_some()
     }
 
     fn count(&mut self, LabelCardinality { name, bytes, values }: LabelCardinality) {
         self.found.label_pairs = self.found.label_pairs.saturating_add(values.len() as u64);
-        self.values.offer(values.len() as u64, || name.clone());
-        self.bytes.offer(bytes, || name.clone());
+        if self.last.as_ref().is_some_and(|last| last.name != name) {
+            self.end_name();
+        }
+        let begin = || NameTotals { name: name.clone(), values: 0, bytes: 0 };
+        let totals = self.last.get_or_insert_with(begin);
+        totals.values += values.len() as u64;
+        totals.bytes = totals.bytes.saturating_add(bytes);
         for Count { name: value, count: series } in values {
             self.pairs.offer(series, || format!("{name}={value}"));
             if name == METRIC_NAME {
@@ -147,9 +212,19 @@ impl CardinalityMerger {
         }
     }
 
-    /// What was found.
+    fn end_name(&mut self) {
+        if let Some(NameTotals { name, values, bytes }) =
+            self.last.take().filter(|it| it.values > 0)
+        {
+            self.values.offer(values, || name.clone());
+            self.bytes.offer(bytes, || name);
+        }
+    }
+
+    /// The result of all passes.
     #[must_use]
-    pub fn finish(self) -> Cardinality {
+    pub fn finish(mut self) -> Cardinality {
+        self.end_name();
         Cardinality {
             series_by_metric: self.metrics.into_counts(),
             values_by_name: self.values.into_counts(),
@@ -161,22 +236,22 @@ impl CardinalityMerger {
 }
 
 impl LabelPages {
-    /// The names that all of `answers` have told, each with everything about it, and the last of them if there are
-    /// others to ask for.
+    /// Returns the pairs that all of `answers` have reached, by name. The others are asked for again.
     fn join(
         &mut self,
         answers: Vec<PartialCardinality>,
-    ) -> (impl Iterator<Item = LabelCardinality> + use<>, Option<String>) {
+    ) -> impl Iterator<Item = LabelCardinality> + use<> {
         let upto = answers.iter().filter_map(|partial| partial.upto.as_ref()).min().cloned();
         let mut labels = BTreeMap::<String, Vec<LabelCardinality>>::new();
-        for label in answers.into_iter().flat_map(|partial| partial.labels) {
-            // What some have not come to yet, all are asked for once more.
-            if upto.as_ref().is_none_or(|upto| label.name <= *upto) {
+        for mut label in answers.into_iter().flat_map(|partial| partial.labels) {
+            let hashes = PairPosition::hashes(&label.name, self.counted.as_ref(), upto.as_ref());
+            if let Some(hashes) = hashes {
+                label.values.retain(|value| hashes.contains(&value_hash(&value.name)));
                 labels.entry(label.name.clone()).or_default().push(label);
             }
         }
-        self.counted = upto.clone().or_else(|| self.counted.take());
-        (labels.into_values().filter_map(whole), upto)
+        self.counted = upto;
+        labels.into_values().filter_map(whole)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 
 use model::machine::GroupId;
+use proto::raft::MemoryPressure;
 
 /// Tells a node's groups where the others are, and hears from them who leads. Messages wait for the answers, so they
 /// have to come from memory.
@@ -28,6 +29,14 @@ pub trait Environment: Debug + Send + Sync + 'static {
     fn has_room(&self, _bytes: usize) -> bool {
         true
     }
+
+    /// The state of this node's memory, which its heartbeats report.
+    fn memory_pressure(&self) -> MemoryPressure {
+        MemoryPressure::None
+    }
+
+    /// A voter of `partition`, which this node leads, lacks memory. Each of its heartbeats repeats that.
+    fn follower_lacks_memory(&self, _partition: u32, _pressure: MemoryPressure) {}
 
     /// Whether the disk has room for a snapshot, which may be as large as all that is here.
     fn has_snapshot_room(&self) -> bool {

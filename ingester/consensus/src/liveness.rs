@@ -24,7 +24,7 @@ use model::machine::GroupId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteResponse;
 use openraft::{Instant as _, RaftMetrics};
-use proto::raft::{NodeHeartbeat, ReplicaHeartbeat};
+use proto::raft::{MemoryPressure, NodeHeartbeat, ReplicaHeartbeat};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -209,7 +209,12 @@ impl Round<'_> {
     fn heartbeat_to(&mut self, node: u64) -> &mut NodeHeartbeat {
         self.stream_to(node);
         let cluster = self.transport.cluster();
-        let empty = || NodeHeartbeat { cluster: cluster.clone(), ..NodeHeartbeat::default() };
+        let environment = self.transport.environment();
+        let empty = || NodeHeartbeat {
+            cluster: cluster.clone(),
+            memory_pressure: environment.memory_pressure().into(),
+            ..NodeHeartbeat::default()
+        };
         self.heartbeats.entry(node).or_insert_with(empty)
     }
 
@@ -246,8 +251,22 @@ pub(crate) fn receive(replicas: &Replicas, heartbeat: &NodeHeartbeat) {
         let leader = LeaderId { term: ElectionTerm(entry.term), node_id: entry.to };
         if let Some(liveness) = with_leader(entry, leader) {
             liveness.confirm_follower(leader, entry.from, entry.committed, now);
+            let pressure = heartbeat.memory_pressure();
+            if pressure != MemoryPressure::None && is_from_voter(replicas, entry) {
+                replicas.environment().follower_lacks_memory(entry.partition, pressure);
+            }
         }
     }
+}
+
+/// Whether the sender of `entry` is a voter, according to the replica that receives it.
+fn is_from_voter(replicas: &Replicas, entry: &ReplicaHeartbeat) -> bool {
+    let id = GroupId { partition: entry.partition, replica: entry.to };
+    let has_sender = |replica: &LocalReplica| {
+        let metrics = replica.raft.metrics();
+        metrics.borrow_watched().membership_config.voter_ids().any(|voter| voter == entry.from)
+    };
+    replicas.with(id, has_sender).unwrap_or_default()
 }
 
 impl LocalReplica {

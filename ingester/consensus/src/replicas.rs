@@ -162,6 +162,10 @@ impl Replicas {
         self.shared.environment.has_left(replica)
     }
 
+    pub(crate) fn environment(&self) -> &dyn Environment {
+        &*self.shared.environment
+    }
+
     /// A handle that does not keep them alive.
     pub(crate) fn downgrade(&self) -> WeakReplicas {
         WeakReplicas(Arc::downgrade(&self.shared))

@@ -243,6 +243,9 @@ fn replicate(now: &Overview, replicas: u64) -> Result<MetaCommand, Failure> {
     }
 }
 
+/// The least memory that a series takes in the copy of a partition.
+const COPIED_SERIES_BYTES_MIN: u64 = 200;
+
 /// Starts a manual split. Without scaling, or while no better nodes are free, the new partition begins on `own_nodes`.
 async fn start_split(
     status: &NodeStatus,
@@ -253,11 +256,27 @@ async fn start_split(
     let table = status.meta.group.machine().table();
     let answering: BTreeSet<u64> =
         now.nodes.iter().filter(|it| it.answers).map(|it| it.node).collect();
-    let reports =
-        if table.scales() { status.recent_loads(&answering).await } else { BTreeMap::new() };
+    let mut reports = status.recent_loads(&answering).await;
+    let usage = Usage::of_all(reports.values().flat_map(|report| &report.replicas));
+    let copy_bytes =
+        usage.get(&id).map_or(0, |usage| usage.active_series * COPIED_SERIES_BYTES_MIN);
+    let free_bytes = |node: &u64| Some(reports.get(node)?.resources.as_ref()?.free_memory_bytes);
+    let full =
+        own_nodes.iter().copied().find(|it| free_bytes(it).is_some_and(|it| it < copy_bytes));
+    if !table.scales() {
+        reports.clear();
+    }
     let usage = Usage::of_all(reports.values().flat_map(|report| &report.replicas));
     let survey = Survey::new(&table, &reports, usage);
-    start(status, &survey, id, SplitReason::Manual, Some(own_nodes)).await
+    let fallback = full.is_none().then_some(own_nodes);
+    match (start(status, &survey, id, SplitReason::Manual, fallback).await?, full) {
+        (MetaReply::Unchanged, Some(node)) => Err(refused(format!(
+            "partition {} cannot be split: node {node} has no memory for a copy of it, which takes at least {} MiB; add memory or nodes",
+            id.0,
+            copy_bytes >> 20
+        ))),
+        (reply, _) => Ok(reply),
+    }
 }
 
 /// The split that every cluster can make: by slots, on the same nodes, and led by another one. See [`start_split`].

@@ -6,6 +6,7 @@ use chassis::problems::ProblemHandle;
 use cluster::{Leader, TopologyWatch};
 use consensus::{Environment, GroupId};
 use model::PartitionId;
+use proto::raft::MemoryPressure;
 use tracing::error;
 
 use crate::control_plane::lost_writes;
@@ -70,6 +71,14 @@ impl Environment for NodeEnvironment {
 
     fn has_room(&self, bytes: usize) -> bool {
         self.gate.has_room(bytes)
+    }
+
+    fn memory_pressure(&self) -> MemoryPressure {
+        self.gate.memory_pressure()
+    }
+
+    fn follower_lacks_memory(&self, partition: u32, pressure: MemoryPressure) {
+        self.gate.note_follower(PartitionId(partition), pressure);
     }
 
     fn has_snapshot_room(&self) -> bool {

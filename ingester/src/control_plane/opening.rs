@@ -5,6 +5,7 @@
 //! have everything that it had does the node start without it, and get it anew ([`crate::control_plane::quarantine`]).
 
 mod cut;
+mod memory;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +19,7 @@ use consensus::storage::log::Mark;
 use consensus::{FIRST_NODE, Group, GroupId, Members, NodeIdentity, RaftNode, Storage, repair};
 use head::Head;
 use model::PartitionId;
-use model::storage::StorageError;
+use model::storage::{StateStore, StorageError};
 use tracing::{error, info};
 
 use crate::config::Config;
@@ -62,6 +63,8 @@ pub(crate) struct Opener {
     pub(crate) raft: RaftNode,
     /// Where nodes and partitions are.
     pub(crate) topology: TopologyWatch,
+    /// The series of the checkpoints that it has begun to load.
+    stored_series: Arc<AtomicU64>,
 }
 
 /// Opens everything that `storage` has. A node without a cluster waits here until it has one. Others send it only what
@@ -120,7 +123,7 @@ async fn open_groups(
     let environment = Arc::new(environment.with_alone(loopback.is_some().then_some(identity.node)));
     let known_to_raft = Arc::<NodeEnvironment>::clone(&environment);
     let raft = RaftNode::new(identity, storage, known_to_raft, dialer);
-    let opener = Opener { raft, topology };
+    let opener = Opener { raft, topology, stored_series: Arc::default() };
     if let Some(membership) = &membership {
         membership.service.set_identity(identity);
         membership.serve(opener.raft.service());
@@ -138,7 +141,8 @@ async fn open_groups(
     let transport = opener.raft.transport().clone();
     let fitness = Fitness::new(identity.node, opener.topology.clone());
     let meta = MetaAccess { group, transport, clock, fitness };
-    let partitions = match opener.open_partitions(&meta, progress).await {
+    let opening = opener.open_partitions(&meta, progress);
+    let partitions = match memory::within(&context.memory, &opener.stored_series, opening).await {
         Ok(partitions) => partitions,
         Err(error) => {
             meta.group.stop().await;
@@ -296,7 +300,9 @@ impl Opener {
         }
         let is_founder =
             self.may_bootstrap(partition, id, meta)? || planted::has(Bug::EveryoneFounds);
-        let restore = move |state_id, state| {
+        let stored_series = Arc::clone(&self.stored_series);
+        let restore = move |state_id, state: Arc<dyn StateStore>| {
+            stored_series.fetch_add(head::stored_series(state_id, &*state), Ordering::Relaxed);
             Head::restore(partition_id, state_id, state).map_err(Error::from)
         };
         let is_cut = log.mark(id, Mark::Cut)?.is_some();

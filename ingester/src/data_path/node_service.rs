@@ -15,16 +15,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chassis::blocking;
-use chassis::memory::{MemoryExhausted, MemoryLease};
+use chassis::memory::{MemoryExhausted, MemoryLease, ProcessMemory};
 use cluster::client::node::{
     AppendOutcome, IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
 };
 use cluster::client::reads::Consistency;
 use cluster::client::records::RecordsNode;
-use cluster::client::{CachedSteps, Destination, FragmentStream, LABEL_PAIRS_MAX, RecordsClient};
+use cluster::client::{CachedSteps, Destination, FragmentStream, RecordsClient};
 use cluster::{AppendAck, ClusterClient, FragmentMessage, IngesterClient};
 use futures::StreamExt;
 use head::{Head, select};
+use model::cardinality::PASS_BYTES;
 use model::{Failure, FailureKind, PartitionId};
 use promql::fragment::Fragment;
 use promql::op::OpError;
@@ -236,8 +237,8 @@ impl IngesterNode for NodeService {
         let answer = match fragments::at_once(|| answer_at_once(&heads, &question, bytes_max)) {
             Some(answer) => answer,
             None => {
-                let lease = self.node.context.memory.lease();
-                answer_on_thread(heads.clone(), question, bytes_max, lease).await?
+                let memory = self.node.context.memory.clone();
+                answer_on_thread(heads.clone(), question, bytes_max, memory).await?
             }
         };
         split_reads::check_not_split(&heads, &scope)?;
@@ -281,14 +282,27 @@ async fn answer_on_thread(
     heads: Vec<Arc<Head>>,
     question: IndexQuery,
     bytes_max: usize,
-    lease: MemoryLease,
+    memory: ProcessMemory,
 ) -> Result<IndexAnswer, Failure> {
-    let answered =
-        blocking::run(move || answer(&heads, &question, bytes_max, lease).map_err(|it| it.failure))
-            .await;
+    let answered = blocking::run(move || {
+        answer(&heads, &question, bytes_max, &memory).map_err(|it| it.failure)
+    })
+    .await;
     answered.map_err(|error| {
         Failure::new(FailureKind::Internal, "err-varve-internal", error.to_string())
     })?
+}
+
+/// The memory for one pass over label pairs. It grows with their number, so that some dozen passes count all of them.
+fn lease_pass(heads: &[Arc<Head>], memory: &ProcessMemory) -> MemoryLease {
+    const BYTES_PER_PAIR: u64 = 4;
+    let pairs: u64 = heads.iter().map(|head| head.stats().pairs).sum();
+    let mut lease = memory.urgent_lease();
+    // The smallest pass is free, and a larger one only saves time.
+    for bytes in [PASS_BYTES, usize::try_from(pairs * BYTES_PER_PAIR).unwrap_or(usize::MAX)] {
+        lease.cover(bytes).ok();
+    }
+    lease
 }
 
 fn list_too_large(error: MemoryExhausted) -> OpError {
@@ -302,8 +316,9 @@ fn answer(
     heads: &[Arc<Head>],
     IndexQuery { subject, request }: &IndexQuery,
     bytes_max: usize,
-    mut lease: MemoryLease,
+    memory: &ProcessMemory,
 ) -> Result<IndexAnswer, OpError> {
+    let mut lease = memory.lease();
     let tenant = &request.tenant;
     let mut answer = IndexAnswer::default();
     // What is listed is resident already. Encoding it takes as much again.
@@ -324,11 +339,13 @@ fn answer(
             answer.exemplars = select::exemplars(heads, tenant, sets, request.range);
         }
         IndexQueryKind::Cardinality(after) => {
+            let pass = lease_pass(heads, memory);
             answer.cardinality =
-                select::partial_cardinality(heads, tenant, after.as_deref(), LABEL_PAIRS_MAX);
+                select::partial_cardinality(heads, tenant, after.as_ref(), pass.bytes());
         }
         IndexQueryKind::LabelCardinality(query) => {
-            answer.cardinality = select::label_cardinality(heads, request, query)?;
+            let pass = lease_pass(heads, memory);
+            answer.cardinality = select::label_cardinality(heads, request, query, pass.bytes())?;
         }
     }
     Ok(answer)

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use model::PartitionId;
 use parking_lot::Mutex;
+use proto::raft::MemoryPressure;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -65,7 +66,9 @@ impl Gate {
         let Some(fewest) = state.splitting.get_mut(&partition) else { return false };
         *fewest = series.min(*fewest);
         let has_grown = series - *fewest > *fewest / GROWTH_DIVISOR;
-        if !self.lacks_memory_for_copy(if has_grown { series } else { 0 }) {
+        let would_refuse = self.series_shortage().is_some()
+            || self.follower_pressure(partition) != MemoryPressure::None;
+        if !would_refuse && !self.lacks_memory_for_copy(if has_grown { series } else { 0 }) {
             return false;
         }
         let now = Instant::now();

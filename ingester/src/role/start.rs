@@ -35,7 +35,7 @@ use crate::data_path::fragments::QueryLimits;
 use crate::data_path::idle_series::IdleSeries;
 use crate::data_path::node_service::NodeService;
 use crate::data_path::readmission::Readmission;
-use crate::data_path::{maintenance, misplaced, out_of_order, ref_reuse};
+use crate::data_path::{maintenance, misplaced, out_of_order, ref_reuse, relief};
 use crate::error::{self, Error};
 use crate::gate::{Ballast, Gate, Measure, System};
 use crate::local_node::LocalNode;
@@ -198,7 +198,9 @@ impl Ingester {
         misplaced::start(&self.service, tasks);
         let (partitions, status) = (|| node.partitions.clone(), || node.status.clone());
         let timeout = node.config.idle_series_timeout;
-        IdleSeries { partitions: partitions(), status: status(), timeout }.start(tasks);
+        IdleSeries { partitions: partitions(), status: status(), gate: node.gate.clone(), timeout }
+            .start(tasks);
+        relief::start(partitions(), status(), node.gate.clone(), tasks);
         out_of_order::start(status(), self.host.out_of_order.clone(), tasks);
         let local_deletes = LocalDeletes {
             meta: node.meta.clone(),
@@ -225,7 +227,7 @@ fn open_gate(measure: Box<dyn Measure>, config: &Config, context: &Context) -> G
         let relief = "samples are kept until they are in the archive, which is not open yet; check --archive.url, or enlarge the volume";
         gate.set_relief(relief.to_owned());
     }
-    gate.watch(&context.tasks);
+    gate.watch(context.memory.clone(), &context.tasks);
     context.metrics.lock().register_collector(Box::new(DiskMetrics(gate.clone())));
     gate
 }

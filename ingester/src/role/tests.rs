@@ -389,12 +389,9 @@ async fn short_of_memory_a_node_takes_samples_of_known_series_and_no_new_ones() 
     let refused = tokio::time::timeout(DEADLINE, answer_to_new(1_000, true)).await.unwrap();
     assert_eq!(refused.rejected, [(RejectReason::SeriesLimit, 1)]);
     let text = refused.first_rejection.unwrap();
-    assert!(
-        text.contains("16777217 bytes of memory, new series are accepted up to 16777216"),
-        "{text}"
-    );
+    assert!(text.contains("bytes of memory, new series are accepted up to 16777216"), "{text}");
     assert_eq!(node.append(2, 7, NOW_MS + 1).await.accepted, 1, "it is known");
-    figures.0.lock().1 = 16 << 20;
+    figures.0.lock().1 = 8 << 20;
     tokio::time::timeout(DEADLINE, answer_to_new(1_000_000, false)).await.unwrap();
     node.drain().await;
 }

@@ -50,7 +50,7 @@ pub(crate) fn run(mut config: Config, report_variables: fn()) -> anyhow::Result<
     config.read_zone_file()?;
     config.cluster.split_wait = split_wait_of_test();
     let (runtime, log_level) = prepare(&config.log, config.querier.concurrency_max)?;
-    let memory = ProcessMemory::new(config.ingester.memory_limit_bytes());
+    let memory = ProcessMemory::new(Some(config.ingester.memory_limit).filter(|bytes| *bytes > 0));
     let context = Context { log_level: Some(log_level), memory, ..Context::system() };
     runtime.block_on(live(config, context, report_variables))
 }

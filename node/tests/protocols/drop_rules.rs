@@ -58,7 +58,7 @@ fn write_all(node: &Varve, prefix: &str, timestamp: i64) {
 fn documented_limits() -> String {
     let queries = snippet(PAGE, "blocked_queries");
     let (_, queries) = queries.split_once("anonymous:\n").expect("the example has this tenant");
-    snippet(PAGE, "metric_relabel_configs") + queries
+    snippet(PAGE, "regex: debug_") + queries
 }
 
 #[test]

@@ -251,7 +251,7 @@ impl CardinalityRequest {
         let tenants = self.tenant.clone().into();
         let held_bytes = form_bytes(&self.form, &request.series.matcher_sets);
         let counted = api.engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
-            let found = api.client.label_cardinality(request).await?;
+            let found = api.gather_counts(api.client.label_cardinality(request)).await?;
             limiter.reserve(found.labels.iter().map(label_bytes).sum())?;
             Ok(found)
         });

@@ -20,6 +20,14 @@ impl QueryApi {
         self.memory.watch(list).await.map_err(too_large)?
     }
 
+    /// The same for counts of series and labels, which a node must answer even when it is full.
+    pub(super) async fn gather_counts<T>(
+        &self,
+        counts: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        self.memory.urgent_lease().watch(counts).await.map_err(too_large)?
+    }
+
     /// Charges a body with a list of about `list_bytes`, and then has `encode` write it into an empty buffer.
     pub(super) fn encode_list(
         &self,

@@ -7,7 +7,8 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use chassis::status::{Success, api_error};
-use cluster::client::{Cardinality, Count, LABEL_PAIRS_MAX};
+use cluster::client::{Cardinality, Count};
+use model::cardinality::PASS_BYTES;
 use model::{Failure, TimeRange, TimestampMs};
 use promql::op::OperatorRuntime;
 use serde::Serialize;
@@ -20,9 +21,6 @@ use crate::query::waiting::form_bytes;
 const TOP: usize = 10;
 /// The greatest length.
 const TOP_MAX: usize = 10_000;
-
-/// About how much memory a label pair takes while it is counted, in bytes.
-const PAIR_BYTES: usize = 64;
 
 /// Parameters that select what VictoriaMetrics counts. Prometheus ignores them, and here they cause a warning.
 const UNSUPPORTED: [&str; 4] = ["match[]", "match", "date", "focusLabel"];
@@ -86,9 +84,9 @@ async fn ask(api: &QueryApi, request: Request) -> Result<(Cardinality, Vec<Strin
     let held_bytes = form_bytes(&form, &[]);
     let answer = api.engine.as_query_holding(tenants, held_bytes, |limiter| async move {
         // The values of all tenants have to meet.
-        let bytes = (tenants.ids().len() - 1) * LABEL_PAIRS_MAX * PAIR_BYTES;
+        let bytes = (tenants.ids().len() - 1) * PASS_BYTES / 2;
         limiter.reserve(bytes)?;
-        let found = client.cardinality(tenants, top).await?;
+        let found = api.gather_counts(client.cardinality(tenants, top)).await?;
         limiter.release(bytes);
         limiter.reserve(lists_bytes(&found))?;
         Ok(found)

@@ -30,6 +30,8 @@ const ROW_OVERHEAD_BYTES: usize = 48;
 pub struct CopyBuffer {
     days: BTreeMap<Day, BufferedDay>,
     bytes: usize,
+    /// The size at which it is full, if that is less than [`BUFFER_BYTES`]. Then no labels are cached.
+    limit_bytes: Option<usize>,
     cache: LabelCache,
 }
 
@@ -56,10 +58,20 @@ struct Row {
 }
 
 impl CopyBuffer {
+    /// The memory that a copy takes at most, without its cache.
+    pub const BYTES_MAX: usize = 2 * BUFFER_BYTES;
+
     /// An empty buffer, with the cache of the partition's previous copy.
     #[must_use]
     pub fn new(cache: LabelCache) -> Self {
         Self { cache, ..Self::default() }
+    }
+
+    /// Limits an empty buffer to `bytes` of memory. Below [`Self::BYTES_MAX`], it writes smaller objects, and drops its cache.
+    pub fn limit_to(&mut self, bytes: usize) {
+        if bytes < Self::BYTES_MAX {
+            *self = Self { limit_bytes: Some(bytes / 2), ..Self::default() };
+        }
     }
 
     /// The position for [`CopyBuffer::push_cached`], if the labels of a series are cached. Call it once for each series.
@@ -109,8 +121,8 @@ impl CopyBuffer {
 
     /// Whether it is time to call [`CopyBuffer::encode`].
     #[must_use]
-    pub const fn is_full(&self) -> bool {
-        self.bytes >= BUFFER_BYTES
+    pub fn is_full(&self) -> bool {
+        self.bytes >= self.limit_bytes.unwrap_or(BUFFER_BYTES)
     }
 
     /// Empties the buffer into objects that only remain to be finished. No sample that the copy needs is before `bounds`,
@@ -160,7 +172,11 @@ impl CopyBuffer {
             let rows: Vec<RowChunks> = sorted.iter().map(|row| row.chunks.clone()).collect();
             writers.push(buffered.write(&groups, &rows, begin(path)?)?);
             let is_small = buffered.bytes.len() <= rows.len() * CACHED_ROW_BYTES_MAX;
-            if !self.cache.is_filled && is_small && Some(day) == largest {
+            if !self.cache.is_filled
+                && self.limit_bytes.is_none()
+                && is_small
+                && Some(day) == largest
+            {
                 self.add_to_cache(groups, &sorted);
             }
         }

@@ -40,6 +40,40 @@ pub struct ColumnEncodings {
     pub label_page_rows: usize,
     /// Distinct text of a row group that goes into a label's dictionary. A label with more has a bloom filter instead.
     pub dictionary_bytes: usize,
+    /// The sizes at which row groups and files end.
+    pub sizes: FileSizes,
+}
+
+/// The limits of a file, which decide how much memory its writer and its readers take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FileSizes {
+    /// Encoded bytes of a row group. The writer holds them until it ends, and twice while it writes them.
+    pub(super) group_bytes: usize,
+    /// Series of a row group, however little they have. Readers hold the labels of all of them.
+    pub(super) group_series: i32,
+    /// Series of a file. Its footer grows with them.
+    pub(super) file_series: i32,
+}
+
+impl FileSizes {
+    /// The best for queries.
+    pub const USUAL: Self =
+        Self { group_bytes: 16 << 20, group_series: 1 << 16, file_series: i32::MAX };
+    const SMALL: Self = Self { group_bytes: 2 << 20, group_series: 1 << 13, file_series: 1 << 17 };
+}
+
+impl ColumnEncodings {
+    /// The same for a writer with little memory. Each column has a compressor, which takes megabytes at a high level.
+    #[must_use]
+    pub(crate) fn frugal(self) -> Self {
+        Self {
+            zstd_level: self.zstd_level.min(3),
+            label_page_rows: self.label_page_rows.min(1 << 13),
+            dictionary_bytes: self.dictionary_bytes.min(256 << 10),
+            sizes: FileSizes::SMALL,
+            ..self
+        }
+    }
 }
 
 /// Distinct values for which a bloom filter has room; it shrinks to what there is.

@@ -21,7 +21,7 @@ use model::{Rollup, TimeRange, TimestampMs};
 use parquet::basic::Encoding;
 
 use super::day::{DayBuffer, DaySamples};
-use super::encodings::ColumnEncodings;
+use super::encodings::{ColumnEncodings, FileSizes};
 use super::error::FileError;
 use super::lists::{ColumnMissing, numbers, timestamp};
 use super::places_in;
@@ -127,6 +127,7 @@ impl Table for Rollups {
         // The writer takes 8 bytes for each row and label of a page.
         label_page_rows: 1 << 16,
         dictionary_bytes: 8 << 20,
+        sizes: FileSizes::USUAL,
     };
     const BATCH_ROWS: usize = BATCH_ROWS;
     const IS_ROW_A_VALUE: bool = true;

@@ -10,7 +10,7 @@ use parquet::basic::Encoding;
 
 use super::columns::{RowTimes, TimeArrays, TimeColumns};
 use super::day::{DayBuffer, DaySamples};
-use super::encodings::{ColumnEncodings, LIST_PAGE_ROWS};
+use super::encodings::{ColumnEncodings, FileSizes, LIST_PAGE_ROWS};
 use super::error::FileError;
 use super::histograms::Histograms;
 use super::places_in;
@@ -47,6 +47,7 @@ impl<T: SampleTable> Table for T {
         list_page_rows: LIST_PAGE_ROWS,
         label_page_rows: 1024,
         dictionary_bytes: 256 * 1024,
+        sizes: FileSizes::USUAL,
     };
     const BATCH_ROWS: usize = LIST_PAGE_ROWS;
 

@@ -16,19 +16,13 @@ use parquet::file::metadata::KeyValue;
 use super::checksums::{FileTail, SummedWrite};
 use super::columns::SeriesColumns;
 use super::day::DaySamples;
-use super::encodings::{CHECKSUMS_KEY, ColumnEncodings, properties};
+use super::encodings::{CHECKSUMS_KEY, ColumnEncodings, FileSizes, properties};
 use super::error::FileError;
 use super::labels::{LabelColumns, compare_series};
 use super::table::{RowsBuilder, Table, schema};
 
 /// Size at which a file is full, in bytes; the series at hand still goes in.
 pub const FILE_BYTES: u64 = 512 << 20;
-
-/// Encoded bytes after which a row group ends. The writer holds them until then, and twice while it writes them.
-const ROW_GROUP_BYTES: usize = 16 << 20;
-
-/// Series after which a row group ends, however little they have. Readers hold the labels of all of them.
-const ROW_GROUP_SERIES_MAX: i32 = 1 << 16;
 
 /// Rows after which a row group ends, however small they are. Readers look at the labels of each row.
 const ROW_GROUP_ROWS_MAX: usize = 1 << 20;
@@ -48,6 +42,7 @@ struct LabelledFile<W: Write + Send> {
     writer: ArrowWriter<SummedWrite<W>>,
     schema: SchemaRef,
     series: SeriesColumns,
+    sizes: FileSizes,
     /// The first series of the row group.
     group_start: i32,
     is_group_full: bool,
@@ -93,6 +88,7 @@ impl<W: Write + Send, T: Table> TableWriter<W, T> {
             writer: ArrowWriter::try_new_with_options(out, Arc::clone(&schema), options)?,
             schema,
             series: SeriesColumns::new(labels),
+            sizes: encodings.sizes,
             group_start: 0,
             is_group_full: false,
             contents: FileContents {
@@ -155,7 +151,7 @@ impl<W: Write + Send, T: Table> TableWriter<W, T> {
     /// Whether the next series belongs into another file.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.bytes() >= FILE_BYTES
+        self.bytes() >= FILE_BYTES || self.file.contents.series >= self.file.sizes.file_series
     }
 
     /// The approximate size so far.
@@ -206,13 +202,13 @@ impl<W: Write + Send> LabelledFile<W> {
         columns.extend(rows.finish());
         let rows = RecordBatch::try_new(Arc::clone(&self.schema), columns);
         self.writer.write(&rows.map_err(ParquetError::from)?)?;
-        self.is_group_full = self.writer.in_progress_size() >= ROW_GROUP_BYTES
+        self.is_group_full = self.writer.in_progress_size() >= self.sizes.group_bytes
             || self.writer.in_progress_rows() >= ROW_GROUP_ROWS_MAX;
         Ok(())
     }
 
     const fn is_row_group_full(&self) -> bool {
-        self.is_group_full || self.contents.series - self.group_start >= ROW_GROUP_SERIES_MAX
+        self.is_group_full || self.contents.series - self.group_start >= self.sizes.group_series
     }
 
     /// Ends the row group, between two series: readers take one group at a time.

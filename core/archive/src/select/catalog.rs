@@ -156,7 +156,7 @@ impl Catalog {
             losses: RestoreLosses::new(store.clone()),
             clock,
             newest: SharedLook::default(),
-            known: ByteCache::new(cache_bytes),
+            known: ByteCache::yielding(cache_bytes),
         }
     }
 

@@ -57,7 +57,7 @@ pub(crate) struct Blocks(BTreeMap<u64, Option<Arc<Block>>>);
 impl BlockCache {
     pub(super) fn new(cache: ReadCache) -> Self {
         Self {
-            memory: ByteCache::new(cache.memory_bytes),
+            memory: ByteCache::yielding(cache.memory_bytes),
             disk: cache.disk,
             metrics: cache.metrics,
         }

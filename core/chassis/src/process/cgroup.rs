@@ -10,10 +10,15 @@ use std::path::Path;
 /// `groups` is the text of `/proc/self/cgroup`.
 pub(super) fn memory_limit_bytes(mount: &Path, groups: &str) -> Option<u64> {
     // The second version has one hierarchy, for which no controller is named. The first one has one for memory.
-    let unified = least_limit(mount, group_of(groups, ""), "memory.max");
-    let legacy =
-        || least_limit(&mount.join("memory"), group_of(groups, "memory"), "memory.limit_in_bytes");
-    unified.or_else(legacy)
+    // Above `memory.high`, the kernel throttles the process until it hardly runs.
+    let unified = ["memory.max", "memory.high"]
+        .map(|file| least_limit(mount, group_of(groups, ""), file, ""));
+    // Only `memory.stat` has the limit of a cgroup above the container's root, such as that of an ECS task.
+    let legacy = [("memory.limit_in_bytes", ""), ("memory.stat", "hierarchical_memory_limit ")]
+        .map(|(file, key)| {
+            least_limit(&mount.join("memory"), group_of(groups, "memory"), file, key)
+        });
+    unified.into_iter().chain(legacy).flatten().min()
 }
 
 /// The process' cgroup in the hierarchy of a controller, from the root of that.
@@ -25,11 +30,14 @@ fn group_of<'a>(groups: &'a str, controller: &str) -> &'a Path {
     Path::new(group.unwrap_or_default().trim_start_matches('/'))
 }
 
-fn least_limit(root: &Path, group: &Path, file: &str) -> Option<u64> {
+/// The least number that follows `key` at the start of a line of `file`, from `group` up to `root`.
+fn least_limit(root: &Path, group: &Path, file: &str, key: &str) -> Option<u64> {
     let texts =
         group.ancestors().filter_map(|it| fs::read_to_string(root.join(it).join(file)).ok());
     // A cgroup without a limit says `max`.
-    texts.filter_map(|text| text.trim().parse().ok()).min()
+    texts
+        .filter_map(|text| text.lines().find_map(|line| line.strip_prefix(key)?.parse().ok()))
+        .min()
 }
 
 #[cfg(test)]
@@ -72,6 +80,21 @@ mod tests {
             ("memory/system.slice/varve.service/memory.limit_in_bytes", "4000"),
         ];
         assert_eq!(limit(groups, &files), Some(4_000));
+    }
+
+    #[test]
+    fn the_limit_of_a_task_and_the_level_of_throttling_count() {
+        let of_task = [
+            ("memory/memory.limit_in_bytes", "9223372036854771712"),
+            (
+                "memory/memory.stat",
+                "cache 5\nhierarchical_memory_limit 4000\nhierarchical_memsw_limit 3",
+            ),
+        ];
+        assert_eq!(limit("4:memory:/ecs/task/container\n", &of_task), Some(4_000));
+        for (max, high) in [("max", "3000"), ("3000", "max"), ("4000", "3000")] {
+            assert_eq!(limit("0::/\n", &[("memory.max", max), ("memory.high", high)]), Some(3_000));
+        }
     }
 
     #[test]

@@ -414,7 +414,7 @@ impl IngesterReader for ClusterClient {
     async fn cardinality(&self, tenants: &Tenants, top: usize) -> Result<Cardinality, Failure> {
         let (mut merger, mut series_by_tenant) = (CardinalityMerger::new(top), vec![]);
         loop {
-            let counted = merger.counted().map(str::to_owned);
+            let counted = merger.counted().cloned();
             let mut partials = vec![];
             for tenant in tenants.ids() {
                 let subject = IndexQueryKind::Cardinality(counted.clone());
@@ -426,7 +426,7 @@ impl IngesterReader for ClusterClient {
                     series_by_tenant.push(Count { name: tenant.to_string(), count: series });
                 }
             }
-            partials.extend(tenant_label(&series_by_tenant, counted.as_deref()));
+            partials.extend(tenant_label(&series_by_tenant));
             if !merger.add(partials) {
                 return Ok(merger.finish());
             }
@@ -439,7 +439,7 @@ impl IngesterReader for ClusterClient {
         let LabelCardinalityRequest { series, names, top, bytes_max } = request;
         let mut merger = LabelCardinalityMerger::new(top);
         loop {
-            let (names, after) = (names.clone(), merger.counted().map(str::to_owned));
+            let (names, after) = (names.clone(), merger.counted().cloned());
             let query = LabelCardinalityQuery { names, after, bytes_max };
             let subject = IndexQueryKind::LabelCardinality(query);
             let answers = self.answers(subject, series.clone()).await?.into_iter();
@@ -454,10 +454,9 @@ impl IngesterReader for ClusterClient {
     }
 }
 
-/// The label that tells tenants apart, as if it were stored, unless it has been `counted`.
-fn tenant_label(series_by_tenant: &[Count], counted: Option<&str>) -> Option<PartialCardinality> {
-    let is_counted = counted.is_some_and(|counted| counted >= TENANT_LABEL);
-    (!is_counted && !series_by_tenant.is_empty()).then(|| {
+/// The label that tells tenants apart, as if it were stored. Each pass takes the values that belong to it.
+fn tenant_label(series_by_tenant: &[Count]) -> Option<PartialCardinality> {
+    (!series_by_tenant.is_empty()).then(|| {
         let (name, values) = (TENANT_LABEL.to_owned(), series_by_tenant.to_vec());
         let labels = vec![LabelCardinality { name, bytes: 0, values }];
         PartialCardinality { labels, ..PartialCardinality::default() }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
-use model::cardinality::LabelCardinalityQuery;
+use model::cardinality::{LabelCardinalityQuery, PairPosition};
 use model::failure::FailureCause;
 use model::{Failure, Labels, PartitionId};
 use promql::fragment::Fragment;
@@ -108,8 +108,8 @@ pub enum IndexQueryKind {
     Metadata(Option<String>),
     /// Exemplars.
     Exemplars,
-    /// Series and what they are made of: the label names after this one, or the first ones.
-    Cardinality(Option<String>),
+    /// Series and what they are made of: the label pairs after this position, or the first ones.
+    Cardinality(Option<PairPosition>),
     /// What the labels of the chosen series are.
     LabelCardinality(LabelCardinalityQuery),
 }

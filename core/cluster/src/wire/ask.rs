@@ -1,8 +1,9 @@
 //! Questions about labels, metadata, exemplars and cardinality, and their answers in pieces.
 
-use model::cardinality::LabelCardinalityQuery;
+use model::cardinality::{LabelCardinalityQuery, PairPosition};
 use model::{TenantId, TimeRange};
 use proto::ingester as pb;
+use proto::ingester::ask_request::Subject;
 
 use super::{
     ClusterId, MessageError, PIECE_BYTES, decode_labels, decode_matchers, decode_scope,
@@ -21,20 +22,23 @@ pub(crate) fn encode_question(
 ) -> pb::AskRequest {
     let IndexQuery { subject, request } = question;
     let SeriesRequest { tenant, matcher_sets, range, limit } = request;
+    let after = resumed_after(subject);
+    let within_name = after.filter(|after| after.is_within_name());
+    let after_name = after.map(|after| after.name.clone());
     let (subject, name) = match subject {
-        IndexQueryKind::Series => (pb::ask_request::Subject::Series, None),
-        IndexQueryKind::LabelNames => (pb::ask_request::Subject::LabelNames, None),
-        IndexQueryKind::LabelValues(name) => {
-            (pb::ask_request::Subject::LabelValues, Some(name.clone()))
+        IndexQueryKind::Series => (Subject::Series, None),
+        IndexQueryKind::LabelNames => (Subject::LabelNames, None),
+        IndexQueryKind::LabelValues(name) => (Subject::LabelValues, Some(name.clone())),
+        IndexQueryKind::Metadata(family) => (Subject::Metadata, family.clone()),
+        IndexQueryKind::Exemplars => (Subject::Exemplars, None),
+        IndexQueryKind::Cardinality(_) if within_name.is_some() => {
+            (Subject::CardinalityWithinName, after_name)
         }
-        IndexQueryKind::Metadata(family) => (pb::ask_request::Subject::Metadata, family.clone()),
-        IndexQueryKind::Exemplars => (pb::ask_request::Subject::Exemplars, None),
-        IndexQueryKind::Cardinality(after) => {
-            (pb::ask_request::Subject::Cardinality, after.clone())
+        IndexQueryKind::Cardinality(_) => (Subject::Cardinality, after_name),
+        IndexQueryKind::LabelCardinality(_) if within_name.is_some() => {
+            (Subject::LabelCardinalityWithinName, after_name)
         }
-        IndexQueryKind::LabelCardinality(query) => {
-            (pb::ask_request::Subject::LabelCardinality, query.after.clone())
-        }
+        IndexQueryKind::LabelCardinality(_) => (Subject::LabelCardinality, after_name),
     };
     let query = match &question.subject {
         IndexQueryKind::LabelCardinality(query) => Some(query),
@@ -54,6 +58,20 @@ pub(crate) fn encode_question(
         limit: *limit as u64,
         names: query.map(|query| query.names.clone()).unwrap_or_default(),
         bytes_max: query.map_or(0, |query| query.bytes_max),
+        after_hash: within_name.map_or(0, |after| after.hash),
+        continues_names: matches!(
+            question.subject,
+            IndexQueryKind::Cardinality(_) | IndexQueryKind::LabelCardinality(_)
+        ),
+    }
+}
+
+/// The position after which a question continues a count of label pairs.
+const fn resumed_after(subject: &IndexQueryKind) -> Option<&PairPosition> {
+    match subject {
+        IndexQueryKind::Cardinality(after) => after.as_ref(),
+        IndexQueryKind::LabelCardinality(query) => query.after.as_ref(),
+        _ => None,
     }
 }
 
@@ -61,23 +79,30 @@ pub(crate) fn decode_question(
     request: pb::AskRequest,
 ) -> Result<(IndexQuery, ReadScope), MessageError> {
     let scope = decode_scope(present(request.scope, "scope")?)?;
-    let subject = match pb::ask_request::Subject::try_from(request.subject) {
-        Ok(pb::ask_request::Subject::Series) => IndexQueryKind::Series,
-        Ok(pb::ask_request::Subject::LabelNames) => IndexQueryKind::LabelNames,
-        Ok(pb::ask_request::Subject::LabelValues) => {
+    let subject = Subject::try_from(request.subject);
+    let is_within_name =
+        matches!(subject, Ok(Subject::CardinalityWithinName | Subject::LabelCardinalityWithinName));
+    let hash = if is_within_name { request.after_hash } else { u64::MAX };
+    let after = |name: Option<String>| name.map(|name| PairPosition { name, hash });
+    let subject = match subject {
+        Ok(Subject::Series) => IndexQueryKind::Series,
+        Ok(Subject::LabelNames) => IndexQueryKind::LabelNames,
+        Ok(Subject::LabelValues) => {
             IndexQueryKind::LabelValues(present(request.name, "label name")?)
         }
-        Ok(pb::ask_request::Subject::Metadata) => IndexQueryKind::Metadata(request.name),
-        Ok(pb::ask_request::Subject::Exemplars) => IndexQueryKind::Exemplars,
-        Ok(pb::ask_request::Subject::Cardinality) => IndexQueryKind::Cardinality(request.name),
-        Ok(pb::ask_request::Subject::LabelCardinality) => {
+        Ok(Subject::Metadata) => IndexQueryKind::Metadata(request.name),
+        Ok(Subject::Exemplars) => IndexQueryKind::Exemplars,
+        Ok(Subject::Cardinality | Subject::CardinalityWithinName) => {
+            IndexQueryKind::Cardinality(after(request.name))
+        }
+        Ok(Subject::LabelCardinality | Subject::LabelCardinalityWithinName) => {
             IndexQueryKind::LabelCardinality(LabelCardinalityQuery {
                 names: request.names,
-                after: request.name,
+                after: after(request.name),
                 bytes_max: request.bytes_max,
             })
         }
-        Ok(pb::ask_request::Subject::Unknown) | Err(_) => {
+        Ok(Subject::Unknown) | Err(_) => {
             return Err(MessageError::newer(format!("question {}", request.subject)));
         }
     };
@@ -144,12 +169,7 @@ pub(crate) fn finish_answer(
     question: &IndexQuery,
     answer: IndexAnswer,
 ) -> Result<IndexAnswer, MessageError> {
-    let after = match &question.subject {
-        IndexQueryKind::Cardinality(after) => after.as_ref(),
-        IndexQueryKind::LabelCardinality(query) => query.after.as_ref(),
-        _ => None,
-    };
-    let Some(after) = after else { return Ok(answer) };
+    let Some(after) = resumed_after(&question.subject) else { return Ok(answer) };
     if answer.cardinality.upto.as_ref().is_some_and(|upto| upto <= after) {
         return Err(wrong("a census ends before it begins"));
     }
@@ -179,11 +199,14 @@ fn encode_census(census: PartialCardinality) -> impl Iterator<Item = pb::Census>
         start_ms: range.map(|range| range.start_ms),
         end_ms: range.map(|range| range.end_ms),
         labels: Vec::new(),
-        upto,
+        upto_hash: upto.as_ref().filter(|upto| upto.is_within_name()).map(|upto| upto.hash),
+        upto: upto.map(|upto| upto.name),
     };
     let first = Some(first).filter(|first| *first != pb::Census::default());
     let parts = labels.into_iter().flat_map(|LabelCardinality { name, bytes, values }| {
-        let pieces = in_pieces(values, |value| value.name.len());
+        // The first pass over a name may have only its size.
+        let empty = values.is_empty().then(Vec::new);
+        let pieces = in_pieces(values, |value| value.name.len()).chain(empty);
         pieces.enumerate().map(move |(at, values)| {
             let values = values.into_iter();
             let values =
@@ -203,7 +226,8 @@ fn encode_census(census: PartialCardinality) -> impl Iterator<Item = pb::Census>
 }
 
 fn take_census(census: &mut PartialCardinality, piece: pb::Census) {
-    let pb::Census { series, open_chunks, start_ms, end_ms, labels, upto } = piece;
+    let pb::Census { series, open_chunks, start_ms, end_ms, labels, upto, upto_hash } = piece;
+    let upto = upto.map(|name| PairPosition { name, hash: upto_hash.unwrap_or(u64::MAX) });
     census.series = census.series.saturating_add(series);
     census.open_chunks = census.open_chunks.saturating_add(open_chunks);
     census.range = census.range.or(start_ms.zip(end_ms).map(|(a, b)| TimeRange::new(a, b)));

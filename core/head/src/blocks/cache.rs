@@ -50,14 +50,13 @@ impl ReadKey {
     }
 }
 
-/// Sizes the cache of blocks and chunks, which all heads of the process share. `free_bytes` is what the process may still take before
-/// it refuses new series. The cache gets at most half of that, so it has shrunk to its minimum by then.
-pub fn size_block_cache(memory_limit_bytes: u64, free_bytes: u64) {
-    RECENT_READS.resize(cache_bytes(memory_limit_bytes, free_bytes));
+/// Sizes the cache of blocks and chunks, which all heads of the process share.
+pub fn size_block_cache(memory_limit_bytes: u64) {
+    RECENT_READS.resize(cache_bytes(memory_limit_bytes));
 }
 
-fn cache_bytes(memory_limit_bytes: u64, free_bytes: u64) -> usize {
-    let share = (memory_limit_bytes / MEMORY_PARTS).min(free_bytes / 2);
+fn cache_bytes(memory_limit_bytes: u64) -> usize {
+    let share = memory_limit_bytes / MEMORY_PARTS;
     usize::try_from(share).unwrap_or(usize::MAX).clamp(CACHE_BYTES_MIN, CACHE_BYTES_MAX)
 }
 
@@ -67,13 +66,7 @@ mod tests {
 
     #[test]
     fn the_size_follows_the_memory_limit_within_bounds() {
-        let sizes = [0, 1536 << 20, u64::MAX].map(|limit| cache_bytes(limit, limit));
+        let sizes = [0, 1536 << 20, u64::MAX].map(cache_bytes);
         assert_eq!(sizes, [32 << 20, 64 << 20, 144 << 20]);
-    }
-
-    #[test]
-    fn the_cache_shrinks_before_memory_runs_out() {
-        let sizes = [288 << 20, 100 << 20, 48 << 20, 0].map(|free| cache_bytes(8 << 30, free));
-        assert_eq!(sizes, [144 << 20, 50 << 20, 32 << 20, 32 << 20]);
     }
 }

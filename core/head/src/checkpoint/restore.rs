@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use model::closed_days::ClosedDays;
 use model::codec::FieldReader;
 use model::storage::keys::applied_key;
-use model::storage::{Column, StorageError};
+use model::storage::{Column, StateStore, StorageError};
 use model::{PartitionId, TenantId};
 
 use crate::checkpoint::page_records::{read_open_chunks, read_series};
@@ -76,6 +76,27 @@ struct Reader<'a> {
 
 /// Whether a record could be read.
 pub(crate) type ReadResult = Result<(), RecordError>;
+
+/// The number of series in the newest checkpoint under `state_id`, without loading them; 0 if that cannot be read.
+#[must_use]
+pub fn stored_series(state_id: u64, store: &dyn StateStore) -> u64 {
+    let record = store.get(Column::Meta, &state_key(state_id)).ok().flatten();
+    let counters = record.and_then(|record| Counters::read(&mut open_record(&record).ok()?).ok());
+    counters.map_or(0, |counters| counters.series.into())
+}
+
+impl Counters {
+    fn read(record: &mut FieldReader<'_>) -> Result<Self, RecordError> {
+        Ok(Self {
+            applied: record.u64()?,
+            next_ref: record.u32()?,
+            series: record.u32()?,
+            newest_ms: record.i64()?,
+            dropped_before_ms: record.i64()?,
+            samples: record.u64()?,
+        })
+    }
+}
 
 impl State {
     /// The state that the newest checkpoint wrote; an empty one when there is none.
@@ -175,14 +196,7 @@ impl State {
 
     fn read_counters(&mut self, record: &[u8]) -> Result<SideRecordCounts, RecordError> {
         let mut record = open_record(record)?;
-        self.counters = Counters {
-            applied: record.u64()?,
-            next_ref: record.u32()?,
-            series: record.u32()?,
-            newest_ms: record.i64()?,
-            dropped_before_ms: record.i64()?,
-            samples: record.u64()?,
-        };
+        self.counters = Counters::read(&mut record)?;
         for _ in 0..record.uvarint()? {
             let tenant = TenantId::new(record.prefixed_text()?)
                 .map_err(|_| RecordError::Malformed("not a tenant id"))?;

@@ -24,6 +24,7 @@ use crate::pages::Page;
 use crate::read_cache::RowsVersion;
 use crate::sealed_chunks::window_hour;
 use crate::select::matching;
+use crate::spill::Spiller;
 use crate::state::{State, StoreView};
 
 /// Series whose labels a step checks. Part of the command's meaning: it cannot change without a feature level.
@@ -69,14 +70,14 @@ impl PurgedSeries {
 
 impl State {
     /// Seals the series of a delete that has become irreversible, and removes what only memory has.
-    pub(super) fn begin_purge(&mut self, delete: &Delete) {
+    pub(super) fn begin_purge(&mut self, delete: &Delete, store: &StoreView<'_>) {
         let Some(tenant) = self.index.find_tenant(delete.tenant.as_str()) else {
             self.deletes.positions.insert(delete.id, PURGED);
             return;
         };
         let found = delete.selectors.iter().flat_map(|it| matching::find(self, &delete.tenant, it));
         let refs: Vec<u32> = found.collect::<BTreeSet<u32>>().into_iter().collect();
-        self.seal_series(&refs);
+        self.seal_series(&refs, Spiller::to(store));
         self.exemplars.delete(tenant, &refs, delete.range);
         if delete.is_whole_tenant() {
             self.metadata.retain(self.progress.epoch, |owner, _| owner != tenant);
@@ -242,7 +243,8 @@ impl State {
         store: &StoreView<'_>,
     ) -> Result<(), StorageError> {
         // Samples outside the ranges may have come since the purge began.
-        self.seal_series(&batch.iter().map(|purged| purged.series).collect::<Vec<_>>());
+        let refs: Vec<u32> = batch.iter().map(|purged| purged.series).collect();
+        self.seal_series(&refs, Spiller::NONE);
         let mut empty = Vec::new();
         for purged @ PurgedSeries { series, ranges, .. } in batch {
             let Some((page, at)) = self.pages.find(*series) else { continue };

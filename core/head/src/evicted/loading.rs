@@ -210,6 +210,7 @@ impl State {
         let fingerprint = |(series, at)| (page.series(at).fingerprint, series);
         let fingerprints: Vec<(u64, u32)> = page.refs(number).map(fingerprint).collect();
         self.pages.put(number, page);
+        self.count_loaded(number);
         for (fingerprint, series) in fingerprints {
             self.enter(fingerprint, series);
         }

@@ -164,7 +164,7 @@ fn a_deleted_series_leaves_all_lists_and_then_the_store() {
         let names = lists::label_names(&heads, &request).unwrap();
         assert!(lists::label_names_at_once(&heads, &request).is_none_or(|it| it == names));
         let query = LabelCardinalityQuery { names: vec![], after: None, bytes_max: 1 << 20 };
-        let by_label = lists::label_cardinality(&heads, &request, &query).unwrap();
+        let by_label = lists::label_cardinality(&heads, &request, &query, 1 << 20).unwrap();
         let total = lists::cardinality(&heads, &request.tenant, 10);
         assert_eq!((by_label.series, by_label.labels.len()), (total.series, names.len()));
         (total.series, total.label_pairs, names.len())

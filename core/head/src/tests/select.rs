@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::MatchOp;
-use model::cardinality::{Cardinality, Count};
+use model::cardinality::{Cardinality, CardinalityMerger, Count};
 use model::resume_point::CachedSteps;
 use model::series::SeriesRequest;
 use promql::ast::Grouping;
@@ -260,20 +260,30 @@ fn cardinality_is_counted_over_all_partitions() {
 }
 
 #[test]
-fn a_partial_answer_ends_with_a_name_and_the_next_one_goes_on() {
-    let (heads, tenant) = (loaded_heads(41), TenantId::anonymous());
-    let mut told = vec![];
-    let mut after = None::<String>;
-    loop {
-        let partial = partial_cardinality(&heads, &tenant, after.as_deref(), 2);
-        let labels = partial.labels.iter().map(|label| (label.name.clone(), label.values.len()));
-        told.push((partial.series, labels.collect::<Vec<_>>()));
-        after = partial.upto;
-        if after.is_none() {
-            break;
+fn passes_of_any_size_count_as_one_does_and_stay_within_their_size() {
+    let tenant = TenantId::anonymous();
+    let heads = [0, 200].map(|first| {
+        let mut rig = TestHead::new();
+        let series = |id: i64| {
+            let texts = [id % 3, id, id % 40].map(|number| number.to_string());
+            let pairs = [("__name__", &*texts[0]), ("id", &*texts[1]), ("pod", &*texts[2])];
+            (labels(&pairs), BASE_MS, 0)
+        };
+        rig.write(&(first..first + 500).map(series).collect::<Vec<_>>());
+        rig.head
+    });
+    let whole = cardinality(&heads, &tenant, 10);
+    assert_eq!(whole.label_pairs, 3 + 700 + 40);
+    for pass_bytes in [100, 1_000, 10_000] {
+        let mut merger = CardinalityMerger::new(10);
+        loop {
+            let partial = partial_cardinality(&heads, &tenant, merger.counted(), pass_bytes);
+            let values: usize = partial.labels.iter().map(|label| label.values.len()).sum();
+            assert!(values <= 2 + pass_bytes / 80, "{values} values in {pass_bytes} bytes");
+            if !merger.add(vec![partial]) {
+                break;
+            }
         }
+        assert_eq!(merger.finish(), whole, "{pass_bytes}");
     }
-    let label = |name: &str, values| (name.to_owned(), values);
-    let first = vec![label("__name__", 1), label("id", 8)];
-    assert_eq!(told, [(8, first), (0, vec![label("instance", 3)])]);
 }

@@ -1,6 +1,6 @@
 //! How many values the labels of chosen series have, and how many series have each.
 
-use super::{Count, LabelCardinality, LabelPages, Largest, PartialCardinality};
+use super::{Count, LabelCardinality, LabelPages, Largest, PairPosition, PartialCardinality};
 use crate::{Failure, FailureKind};
 
 /// A question about the labels of some series.
@@ -8,8 +8,8 @@ use crate::{Failure, FailureKind};
 pub struct LabelCardinalityQuery {
     /// The label names that it is about; all if there are none.
     pub names: Vec<String>,
-    /// Only names after this one.
-    pub after: Option<String>,
+    /// Only pairs after this position.
+    pub after: Option<PairPosition>,
     /// The most bytes that names and values of an answer may take.
     pub bytes_max: u64,
 }
@@ -24,7 +24,7 @@ pub struct SelectedCardinality {
 }
 
 /// One label name of chosen series.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CountedLabel {
     /// The name.
     pub name: String,
@@ -51,20 +51,21 @@ impl LabelCardinalityMerger {
         Self { found: SelectedCardinality::default(), pages: LabelPages::default(), top }
     }
 
-    /// The name after which the next answers have to begin; `None` for the first ones.
+    /// The position after which the next answers have to begin; `None` for the first ones.
     #[must_use]
-    pub fn counted(&self) -> Option<&str> {
-        self.pages.counted.as_deref()
+    pub const fn counted(&self) -> Option<&PairPosition> {
+        self.pages.counted.as_ref()
     }
 
     /// Adds the answers of all nodes. Tells whether there is more to ask for.
     pub fn add(&mut self, answers: Vec<PartialCardinality>) -> bool {
         let series = answers.iter().map(|partial| partial.series).sum::<u64>();
         self.found.series = self.found.series.saturating_add(series);
-        let (labels, upto) = self.pages.join(answers);
-        let top = self.top;
-        self.found.labels.extend(labels.map(|label| CountedLabel::new(label, top)));
-        upto.is_some()
+        for label in self.pages.join(answers).filter(|label| !label.values.is_empty()) {
+            let begun = self.found.labels.pop_if(|last| last.name == label.name);
+            self.found.labels.push(CountedLabel::new(label, begun, self.top));
+        }
+        self.counted().is_some()
     }
 
     /// What was found.
@@ -75,14 +76,6 @@ impl LabelCardinalityMerger {
 }
 
 impl PartialCardinality {
-    /// Joins what the partitions of a node have. The answer ends with the first name with which one of theirs does.
-    #[must_use]
-    pub fn join(answers: Vec<Self>) -> Self {
-        let series = answers.iter().map(|partial| partial.series).sum();
-        let (labels, upto) = LabelPages::default().join(answers);
-        Self { series, labels: labels.collect(), upto, ..Self::default() }
-    }
-
     /// About how much memory its names and values take.
     #[must_use]
     pub fn bytes(&self) -> u64 {
@@ -95,9 +88,11 @@ impl PartialCardinality {
 }
 
 impl CountedLabel {
-    fn new(label: LabelCardinality, top: usize) -> Self {
+    /// Counts `label`, together with the part of it that earlier passes have `begun`.
+    fn new(label: LabelCardinality, begun: Option<Self>, top: usize) -> Self {
         let mut largest = Largest::new(top);
-        let (mut values, mut series) = (0, 0_u64);
+        let Self { mut values, mut series, largest: earlier, .. } = begun.unwrap_or_default();
+        earlier.into_iter().for_each(|Count { name, count }| largest.offer(count, || name));
         for Count { name, count } in label.values {
             values += 1;
             series = series.saturating_add(count);

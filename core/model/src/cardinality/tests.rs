@@ -9,30 +9,32 @@ use super::*;
 /// Series by label pair.
 type Pairs = BTreeMap<(String, String), u64>;
 
-/// What a node says of the names after `after` that ends each answer after `pairs_max` pairs.
-fn partial(pairs: &Pairs, after: Option<&str>, pairs_max: usize) -> PartialCardinality {
+/// The answer of a node that counts `pairs_max` pairs in a pass.
+fn partial(pairs: &Pairs, after: Option<&PairPosition>, pairs_max: usize) -> PartialCardinality {
     let mut partial = PartialCardinality::default();
     if after.is_none() {
         partial.series = pairs.values().sum();
         partial.range = Some(TimeRange::new(-(pairs.len() as i64), 5));
     }
-    let mut rest = pairs.iter().filter(|((name, _), _)| Some(&**name) > after).peekable();
-    let mut told = 0;
-    while let Some(((name, value), series)) = rest.next() {
-        if partial.labels.last().is_none_or(|last| last.name != *name) {
-            partial
-                .labels
-                .push(LabelCardinality { name: name.clone(), ..LabelCardinality::default() });
+    let mut rest = BTreeMap::new();
+    for ((name, value), series) in pairs {
+        let position = PairPosition { name: name.clone(), hash: value_hash(value) };
+        if Some(&position) > after {
+            rest.insert(position, Count { name: value.clone(), count: *series });
         }
-        let last = partial.labels.last_mut().unwrap();
-        last.bytes += 10;
-        last.values.push(Count { name: value.clone(), count: *series });
-        told += 1;
-        let Some(((next, _), _)) = rest.peek() else { break };
-        if told >= pairs_max && next != name {
-            partial.upto = Some(name.clone());
-            break;
+    }
+    partial.upto = rest.keys().nth(pairs_max - 1).cloned();
+    for (PairPosition { name, .. }, count) in rest.into_iter().take(pairs_max) {
+        if partial.labels.last().is_none_or(|last| last.name != name) {
+            let is_begun = after.is_some_and(|after| after.name == name);
+            let values = pairs.keys().filter(|(own, _)| *own == name && !is_begun).count();
+            partial.labels.push(LabelCardinality {
+                name,
+                bytes: 10 * values as u64,
+                values: vec![],
+            });
         }
+        partial.labels.last_mut().unwrap().values.push(count);
     }
     partial
 }

@@ -24,6 +24,8 @@ use crate::partitions::LocalPartition;
 const SERIES_AT_A_TIME: usize = 256;
 /// Fewer series are read at a time if they would have more windows than this together.
 const WINDOWS_AT_A_TIME: usize = 8_192;
+/// The memory of a copy while the process has little left.
+const COPY_BYTES_MIN: usize = 7 << 20;
 const WINDOW_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 
 /// What a leader remembers of its previous copy.
@@ -103,6 +105,8 @@ impl Copier {
         let (number, taken_ms) = (plan.manifest.number, plan.manifest.taken_ms);
         let previous = last.take().filter(|it| (it.view, it.number + 1) == (view, number));
         let mut pass = self.begin_pass(archiver, local, plan, archived, previous);
+        let lease = archiver.node.context.memory.step(COPY_BYTES_MIN, CopyBuffer::BYTES_MAX).await;
+        pass.buffer.limit_to(lease.bytes());
         let deletes_version = pass.deletes_version;
         let cache = loop {
             let stepped = blocking::run(move || pass.step().map(|writers| (pass, writers))).await;

@@ -29,7 +29,10 @@ use crate::control_plane::quarantine::{RepairPlan, repair_plan};
 use crate::partitions::LocalPartition;
 use crate::planted::{self, Bug};
 
-/// Series whose chunks are in memory at a time: some megabytes.
+/// The memory for sorting the series of a shipment. With less, it takes more passes over the head.
+const SORTED_BYTES_MIN: usize = 7 << 20;
+const SORTED_BYTES_MAX: usize = 150 << 20;
+/// The most series whose chunks are in memory at a time: some megabytes.
 const SERIES_AT_A_TIME: usize = 256;
 /// Resting takes this many times as long as the work.
 const PAUSE_FACTOR: u32 = 3;
@@ -85,7 +88,8 @@ pub(super) async fn ship(
 ) -> Result<Option<ShipmentObject>, HandOverError> {
     let (partition, day) = (local.id.0, shipment.day.0);
     let deletes_version = local.group.machine().deletes_version();
-    let mut samples = ClosedSamples::new(archiver, local, &shipment);
+    let lease = archiver.node.context.memory.step(SORTED_BYTES_MIN, SORTED_BYTES_MAX).await;
+    let mut samples = ClosedSamples::new(archiver, local, &shipment, lease.bytes());
     let now_ms = archiver.node.context.clock.now_ms();
     let mut shown = archiver.hand_over.begin_shipment(local.id, shipment.day, now_ms);
     let mut writer = inbox.write(shipment)?.with_deletes_version(deletes_version);
@@ -184,6 +188,8 @@ struct ClosedSamples {
     day: Day,
     span: ClosedSpan,
     series: SortedSeries,
+    /// The series whose chunks are read at a time.
+    batch_series: usize,
     written: usize,
     /// The chunks of some series, one after the other.
     chunks: Vec<u8>,
@@ -192,7 +198,7 @@ struct ClosedSamples {
 }
 
 impl ClosedSamples {
-    fn new(archiver: &Archiver, local: &LocalPartition, shipment: &Shipment) -> Self {
+    fn new(archiver: &Archiver, local: &LocalPartition, shipment: &Shipment, bytes: usize) -> Self {
         let Shipment { day, span, .. } = *shipment;
         Self {
             head: Arc::clone(local.group.machine()),
@@ -200,7 +206,8 @@ impl ClosedSamples {
             unreadable: BTreeMap::new(),
             day,
             span,
-            series: SortedSeries::of(day),
+            series: SortedSeries::within(day, bytes),
+            batch_series: SERIES_AT_A_TIME * (bytes >> 20) / (SORTED_BYTES_MAX >> 20),
             written: 0,
             chunks: Vec::new(),
             places: Vec::new(),
@@ -210,7 +217,7 @@ impl ClosedSamples {
     /// Writes the next series. Returns whether these were the last ones. Blocks.
     fn push_next(&mut self, writer: &mut ShipmentWriter) -> Result<bool, HandOverError> {
         let Self { head, day, span, chunks, places, .. } = self;
-        let series = self.series.next(head, SERIES_AT_A_TIME)?;
+        let series = self.series.next(head, self.batch_series)?;
         chunks.clear();
         places.clear();
         let unreadable = head.closed_chunks(series, *day, *span, &mut |at, chunk| {

@@ -9,14 +9,16 @@ use archive::raw::compare_series;
 use head::{ClosedSeries, Head};
 use model::{Day, Failure};
 
-/// Series of one run. With what is gathered beside them, they take about 150 MB.
-const RUN_SERIES: usize = 400_000;
+/// The memory of a series in a run without the text of its labels, with the spare room of the list.
+const SERIES_BYTES: usize = 2 * size_of::<ClosedSeries>() + 32;
 
 /// How far the series of a day are read.
 #[derive(Debug)]
 pub(super) struct SortedSeries {
     day: Day,
-    run_series: usize,
+    /// The memory that a pass may gather, and that it has gathered.
+    bytes_max: usize,
+    bytes: usize,
     /// Sorted once a pass has ended.
     run: Vec<ClosedSeries>,
     /// How many of them are handed out.
@@ -32,20 +34,16 @@ pub(super) struct SortedSeries {
 }
 
 impl SortedSeries {
-    pub(super) const fn of(day: Day) -> Self {
-        Self::in_runs_of(day, RUN_SERIES)
-    }
-
-    const fn in_runs_of(day: Day, run_series: usize) -> Self {
-        let (after, before) = (None, None);
+    pub(super) const fn within(day: Day, bytes_max: usize) -> Self {
         Self {
             day,
-            run_series,
+            bytes_max,
+            bytes: 0,
             run: Vec::new(),
             taken: 0,
             next_page: Some(0),
-            after,
-            before,
+            after: None,
+            before: None,
             count: 0,
         }
     }
@@ -69,6 +67,7 @@ impl SortedSeries {
         {
             self.after = self.run.pop();
             self.run.clear();
+            self.bytes = 0;
             (self.taken, self.next_page) = (0, Some(0));
         }
         if let Some(page) = self.next_page {
@@ -88,13 +87,17 @@ impl SortedSeries {
         if self.after.is_none() {
             self.count += found.len();
         }
+        let known = self.run.len();
         self.run.extend(found.into_iter().filter(|series| {
             self.after.as_ref().is_none_or(|after| compare(series, after).is_gt())
                 && self.before.as_ref().is_none_or(|before| compare(series, before).is_lt())
         }));
-        if self.run.len() > self.run_series + self.run_series / 2 {
-            self.run.select_nth_unstable_by(self.run_series, compare);
-            self.run.truncate(self.run_series + 1);
+        self.bytes += bytes_of(&self.run[known..]);
+        while self.bytes > self.bytes_max && self.run.len() > 1 {
+            let kept = self.run.len() * 2 / 3;
+            self.run.select_nth_unstable_by(kept, compare);
+            self.bytes -= bytes_of(&self.run[kept..]);
+            self.run.truncate(kept + 1);
             self.before = self.run.pop();
         }
         if next_page.is_none() {
@@ -102,6 +105,10 @@ impl SortedSeries {
         }
         Ok(())
     }
+}
+
+fn bytes_of(series: &[ClosedSeries]) -> usize {
+    series.iter().map(|series| SERIES_BYTES + series.labels.encoded().len()).sum()
 }
 
 /// The order of an object of the inbox.
@@ -136,14 +143,14 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(8))]
         #[test]
         #[ignore = "slow"]
-        fn runs_are_as_if_all_were_sorted_at_once(run_series in 2_000_usize..30_000, wanted in 1_usize..900) {
+        fn runs_are_as_if_all_were_sorted_at_once(bytes_max in 400_000_usize..6_000_000, wanted in 1_usize..900) {
             let day = Day::of(BASE_MS + 1);
             let mut expected = closed_series(&RIG.head, day).unwrap();
             expected.sort_by(compare);
-            let (mut sorted, mut found) = (SortedSeries::in_runs_of(day, run_series), Vec::new());
+            let (mut sorted, mut found) = (SortedSeries::within(day, bytes_max), Vec::new());
             while !sorted.is_done() {
                 found.extend_from_slice(sorted.next(&RIG.head, wanted).unwrap());
-                prop_assert!(sorted.run.len() <= run_series + run_series / 2);
+                prop_assert!(bytes_of(&sorted.run) <= bytes_max);
             }
             prop_assert!(found == expected);
             prop_assert_eq!(sorted.count(), SERIES as usize);

@@ -9,6 +9,7 @@ use cluster::{FrameView, RoutingTableWatch};
 use head::{Head, ReachedLimit, SeriesLimits};
 use model::failure::FailureCause;
 use model::{Failure, FailureKind, PartitionId, Region, TenantId, TimestampMs};
+use proto::raft::MemoryPressure;
 
 use super::portions::{Portions, Remainder, key_ranges};
 use super::reserve::{SeriesReserve, Writer};
@@ -42,6 +43,12 @@ pub(super) enum NoRoom {
     /// In the node's memory.
     #[error(transparent)]
     Memory(#[from] Shortage),
+    /// In the memory of a follower's node.
+    #[error(
+        "another node with a replica of the partition has no memory for new series (`varve cluster status` names it; see \
+         /docs/operations/reduce#stop-a-cardinality-explosion)"
+    )]
+    FollowerMemory,
     /// Not before a split has made room.
     #[error("new series are accepted again once a split has made room in memory")]
     Deferred,
@@ -119,11 +126,16 @@ impl Room<'_> {
             };
             return Some(known.into_iter().zip(limited).map(why).collect());
         }
-        let Some(shortage) = self.gate.series_shortage() else {
+        let of_follower = || {
+            let pressure = self.gate.follower_pressure(head.partition());
+            (pressure != MemoryPressure::None).then_some(NoRoom::FollowerMemory)
+        };
+        let Some(shortage) = self.gate.series_shortage().map(NoRoom::from).or_else(of_follower)
+        else {
             return self.check_limits(head, view, tenant);
         };
         let known = head.knows(tenant, view)?.into_iter();
-        Some(known.map(|is_known| (!is_known).then_some(shortage.into())).collect())
+        Some(known.map(|is_known| (!is_known).then_some(shortage)).collect())
     }
 
     /// The same for the configured limits alone.

@@ -33,7 +33,7 @@ pub(super) struct LruCache {
 impl LruCache {
     /// An empty cache of at most `bytes_max`.
     pub(super) fn new(bytes_max: usize, metrics: Arc<QuerierMetrics>) -> Self {
-        Self { entries: ByteCache::new(bytes_max), bytes_max, metrics }
+        Self { entries: ByteCache::yielding(bytes_max), bytes_max, metrics }
     }
 
     /// The most bytes of one extent, so that no panel evicts all others.

@@ -85,7 +85,7 @@ impl IngesterNode for CountingNode {
         };
         let values = vec![Count { name: value.to_owned(), count: tenant.len() as u64 }];
         let labels = vec![LabelCardinality { name: name.to_owned(), bytes: 10, values }];
-        let upto = upto.map(str::to_owned);
+        let upto = upto.map(model::cardinality::PairPosition::end_of);
         let cardinality =
             PartialCardinality { series, labels, upto, ..PartialCardinality::default() };
         Ok(IndexAnswer { cardinality, ..IndexAnswer::default() })

@@ -5,6 +5,8 @@ use prost::Message;
 
 use super::*;
 use crate::client::node::{IndexAnswer, IndexQuery, IndexQueryKind};
+use model::cardinality::PairPosition;
+
 use crate::client::{Count, LabelCardinality, PartialCardinality, SeriesRequest};
 
 #[test]
@@ -18,7 +20,7 @@ fn a_census_comes_back_however_long_its_lists_are() {
     let mut labels = vec![label("long".to_owned(), 120_000)];
     labels.extend((0..40_000).map(|i| label(format!("many_{i:05}"), 1)));
     let range = Some(TimeRange::new(-3, 9));
-    let upto = Some("many_39999".to_owned());
+    let upto = Some(PairPosition { name: "many_39999".to_owned(), hash: 77 });
     let census = PartialCardinality { series: 5, open_chunks: 6, range, labels, upto };
     let sent = IndexAnswer { cardinality: census.clone(), ..IndexAnswer::default() };
     let messages: Vec<pb::AskReply> = encode_answer(sent).collect();
@@ -38,7 +40,13 @@ fn a_census_comes_back_however_long_its_lists_are() {
             range: TimeRange::ALL,
             limit: 0,
         };
-        IndexQuery { subject: IndexQueryKind::Cardinality(Some(name.to_owned())), request }
+        IndexQuery {
+            subject: IndexQueryKind::Cardinality(Some(PairPosition {
+                name: name.to_owned(),
+                hash: 77,
+            })),
+            request,
+        }
     };
     let (asked, _) = decode_question(encode_question(CLUSTER, &after("m"), &scope())).unwrap();
     assert_eq!(asked.subject, after("m").subject);

@@ -121,7 +121,8 @@ fn golden_answers_are_understood() {
     let value = |name: &str, count| Count { name: name.to_owned(), count };
     let values = vec![value("api", 3), value("web", 300)];
     let labels = vec![LabelCardinality { name: "job".to_owned(), bytes: 70, values }];
-    let (range, upto) = (Some(TimeRange::new(-3, 9)), Some("job".to_owned()));
+    let (range, upto) =
+        (Some(TimeRange::new(-3, 9)), Some(model::cardinality::PairPosition::end_of("job")));
     assert_eq!(
         answer.cardinality,
         PartialCardinality { series: 5, open_chunks: 6, range, labels, upto }
