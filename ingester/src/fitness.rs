@@ -23,6 +23,9 @@ use tokio::time::Instant;
 pub(crate) use judgment::{Fault, Judgment, STANDALONE};
 use peer::{Blame, PeerRecord};
 
+/// The message of a node whose disk is slow. Its replicas still count toward their quorums.
+pub const SLOW_DISK_MESSAGE: &str = "its disk is much slower than those of other nodes, so they lead its partitions; check the disk and its load";
+
 /// The time after which a faulty node or link is a problem. One short stall, with the wait after it, is over by then.
 pub(crate) const UNFIT_GRACE: Duration = Duration::from_secs(45);
 /// The time for which a fault counts after its last report. The report of a single health check may be lost.

@@ -69,6 +69,7 @@ pub use archiving::hand_over::ShipmentProgress;
 pub use control_plane::recover::{Recovery, recover, survive};
 pub use control_plane::restore::{OtherPeers, PreparedRestore};
 pub use control_plane::succession::successor_id;
+pub use fitness::SLOW_DISK_MESSAGE;
 pub use gate::volume_bytes;
 pub use health::HealthMonitor;
 pub use partitions::retention::{RawRetention, RetentionLimits};

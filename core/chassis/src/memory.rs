@@ -58,6 +58,8 @@ struct Budget {
     usable_bytes: AtomicU64,
     resident_bytes: fn() -> Option<u64>,
     leased_bytes: Mutex<u64>,
+    /// The memory that steps of background work may use beyond their charge. Only other steps leave it alone.
+    granted_bytes: AtomicU64,
 }
 
 /// Memory that its holder is about to allocate. It is released when this is dropped.
@@ -69,6 +71,8 @@ pub struct MemoryLease {
     bytes: usize,
     /// The part of `bytes` that other leases must leave alone.
     charged_bytes: usize,
+    /// The share of this lease in [`Budget::granted_bytes`].
+    granted_bytes: u64,
 }
 
 /// Fails one query before its growth takes the process to the ceiling.
@@ -113,6 +117,7 @@ impl ProcessMemory {
             usable_bytes: AtomicU64::new(usable_bytes),
             resident_bytes,
             leased_bytes: Mutex::new(0),
+            granted_bytes: AtomicU64::new(0),
         })))
     }
 
@@ -178,7 +183,13 @@ impl ProcessMemory {
     /// An empty lease.
     #[must_use]
     pub fn lease(&self) -> MemoryLease {
-        MemoryLease { memory: self.clone(), is_urgent: false, bytes: 0, charged_bytes: 0 }
+        MemoryLease {
+            memory: self.clone(),
+            is_urgent: false,
+            bytes: 0,
+            charged_bytes: 0,
+            granted_bytes: 0,
+        }
     }
 
     /// An empty lease that may grow up to the ceiling of queries, for work that leads out of a shortage.
@@ -189,8 +200,9 @@ impl ProcessMemory {
         lease
     }
 
-    /// Allows one step of background work half of the memory that is free or in caches, from `bytes_min` to `bytes_max`.
-    /// Only `bytes_min` is charged, because few steps use all. The call waits until that fits below the ceiling of queries.
+    /// Allows one step of background work from `bytes_min` to `bytes_max`: half of the memory that is free or in caches, and
+    /// that no other step was allowed. The lease covers only `bytes_min`, because few steps use their whole allowance. The call
+    /// waits until that fits below the ceiling of queries.
     pub async fn step(&self, bytes_min: usize, bytes_max: usize) -> MemoryLease {
         let mut has_warned = false;
         loop {
@@ -205,12 +217,18 @@ impl ProcessMemory {
     }
 
     fn try_step(&self, bytes_min: usize, bytes_max: usize) -> Result<MemoryLease, MemoryExhausted> {
-        let leased_bytes = self.0.as_ref().map_or(0, |budget| *budget.leased_bytes.lock());
+        let taken =
+            |it: &Budget| *it.leased_bytes.lock() + it.granted_bytes.load(Ordering::Relaxed);
+        let taken_bytes = self.0.as_deref().map_or(0, taken);
         let spare_bytes = self.free_bytes().saturating_add(self.cached_bytes());
-        let half = spare_bytes.saturating_sub(leased_bytes) / 2;
+        let half = spare_bytes.saturating_sub(taken_bytes) / 2;
         let mut lease = self.urgent_lease();
         lease.cover(bytes_min)?;
         lease.bytes = usize::try_from(half).unwrap_or(usize::MAX).clamp(bytes_min, bytes_max);
+        if let Some(budget) = &self.0 {
+            lease.granted_bytes = (lease.bytes - lease.charged_bytes) as u64;
+            budget.granted_bytes.fetch_add(lease.granted_bytes, Ordering::Relaxed);
+        }
         Ok(lease)
     }
 
@@ -339,8 +357,12 @@ impl MemoryGuard {
 
 impl Drop for MemoryLease {
     fn drop(&mut self) {
-        if let Some(budget) = self.memory.0.as_ref().filter(|_| self.charged_bytes > 0) {
+        let Some(budget) = &self.memory.0 else { return };
+        if self.charged_bytes > 0 {
             *budget.leased_bytes.lock() -= self.charged_bytes as u64;
+        }
+        if self.granted_bytes > 0 {
+            budget.granted_bytes.fetch_sub(self.granted_bytes, Ordering::Relaxed);
         }
     }
 }

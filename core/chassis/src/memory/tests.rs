@@ -82,11 +82,15 @@ async fn only_as_many_smallest_steps_run_as_fit_below_the_ceiling() {
 }
 
 #[test]
-fn a_large_step_leaves_its_unused_memory_to_other_work() {
+fn a_large_step_shrinks_other_steps_and_refuses_no_other_work() {
     let memory = ProcessMemory::within(None, 1_000 << 20, || Some(300 << 20));
     let step = memory.try_step(30 * MIB, 500 * MIB).unwrap();
     assert_eq!(step.bytes(), 250 * MIB);
     assert_eq!(memory.lease().cover(470 * MIB), Ok(()));
+    let next_mib = || memory.try_step(MIB, 500 * MIB).unwrap().bytes() / MIB;
+    assert_eq!(next_mib(), 125);
+    drop(step);
+    assert_eq!(next_mib(), 250);
 }
 
 #[test]

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::control_plane::host::Host;
-use crate::fitness::UNFIT_GRACE;
+use crate::fitness::{SLOW_DISK_MESSAGE, UNFIT_GRACE};
 use crate::meta::access::MetaAccess;
 use crate::meta::clock::is_wrong;
 use crate::meta::table::Table;
@@ -37,8 +37,6 @@ const AVOID_LEADING_FOR: Duration = Duration::from_secs(30);
 
 /// The number of other nodes with which a slow disk is compared.
 const COMPARED_MAX: usize = 4;
-
-const SLOW_MESSAGE: &str = "its disk is much slower than those of other nodes, so they lead its partitions; check the disk and its load";
 
 /// A partition, and the nodes that it is to live on.
 pub(super) type Placement = (PartitionId, Vec<u64>);
@@ -100,7 +98,7 @@ pub(super) async fn watch(host: Arc<Host>) {
             warn!("leadership transfer timed out; retrying");
         }
         let is_unfit = latency.is_still_slow(now) && are_most_others_fit(&host).await;
-        unfit.report(is_unfit.then(|| SLOW_MESSAGE.to_owned()));
+        unfit.report(is_unfit.then(|| SLOW_DISK_MESSAGE.to_owned()));
     }
 }
 

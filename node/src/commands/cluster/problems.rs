@@ -87,9 +87,10 @@ pub(super) fn others(overview: &Overview) -> Vec<String> {
     lines(problems.filter(|it| !is_of_availability(it, overview) && !stops_archiving(it)))
 }
 
-/// Whether `problem` is a faulty node or link, as an ingester reports it. The quorum may then depend on every other node.
+/// Whether `problem` is a node or a link that ingesters cannot use. The quorum may then depend on every other node.
 pub(super) fn is_node_fault(problem: &ProblemOverview, overview: &Overview) -> bool {
     unfit_reporter(problem, overview).is_some_and(|node| node.clock_ahead_s.is_none())
+        && problem.message != ingester::SLOW_DISK_MESSAGE
 }
 
 /// The node that reports `problem`, if its kind is `node_unfit`.
@@ -211,6 +212,8 @@ mod tests {
         let mut overview = with(&[(1, ProblemKind::NodeUnfit, "the link is broken")]);
         overview.nodes = (1..=3).map(node).collect();
         assert_eq!(show::amiss(&overview), ["node 1: the link is broken"]);
+        let slow = with(&[(1, ProblemKind::NodeUnfit, ingester::SLOW_DISK_MESSAGE)]);
+        assert!(show::amiss(&Overview { nodes: overview.nodes.clone(), ..slow }).is_empty());
         overview.nodes[1].answers = false;
         let advice = "node 2 is not responding to node 1; if it is running, repair the fault above, and do not remove it; \
                       otherwise start or reconnect node 2";
