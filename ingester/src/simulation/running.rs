@@ -39,7 +39,11 @@ impl Running {
     }
 
     fn goes_on_from(&self, before: &Self) -> bool {
-        before.now.vote <= self.now.vote && before.now.committed <= self.now.committed
+        // A replica that restarts in place knows only that its applied entries are committed.
+        let may_have_restarted =
+            self.now.committed == self.now.applied && before.now.applied <= self.now.applied;
+        before.now.vote <= self.now.vote
+            && (before.now.committed <= self.now.committed || may_have_restarted)
     }
 }
 
