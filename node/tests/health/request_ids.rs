@@ -39,7 +39,7 @@ fn a_failed_write_is_logged_by_gateway_and_ingester_without_a_flood() {
     let node =
         only_ingester(folder.path()).with_variable("VARVE_INGESTER_MEMORY_LIMIT", "1MiB").started();
     let gateway = frontend(&node, "gateway");
-    node.await_status("add memory, or add nodes");
+    node.await_status("MiB, add nodes, or see");
     let write = |headers: &str| {
         let response = gateway.request("POST /api/v1/import/prometheus", headers, b"up 1\n");
         assert_eq!(response.status, 503, "{}", response.text());
