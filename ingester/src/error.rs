@@ -77,6 +77,19 @@ pub enum Error {
         /// Which replica, what it has, and what is wrong.
         what: String,
     },
+    /// The series of the node's replicas do not fit into its memory.
+    #[error(
+        "the {series} series of this node do not fit into the {usable_mib} MiB of memory that it may use; nothing was \
+         deleted; give it {needed_mib} MiB"
+    )]
+    NoMemory {
+        /// The series of all checkpoints.
+        series: u64,
+        /// The memory that the process may use.
+        usable_mib: u64,
+        /// The memory that the series are expected to need.
+        needed_mib: u64,
+    },
     /// The log and the meta group are of different clusters.
     #[error(
         "the node record belongs to cluster {node}, but the meta group to cluster {meta}: the directories raft and \

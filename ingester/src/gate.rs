@@ -13,9 +13,9 @@
 //! Other nodes lead meanwhile, and go on writing. So a follower has to refuse as well, or the log would break on what
 //! is acknowledged elsewhere.
 //!
-//! Series take most of the memory. So new ones are refused first, by their [future size](pressure). Their sender is told
-//! not to retry: it would repeat the whole request, and its known series would wait behind it. Checkpoints come early,
-//! too: they free what waits to be stored. The exception is a split that is about to make room: see [`deferral`].
+//! Series take most of the memory. So new ones are refused first, by their [future size](pressure). The refusal is not
+//! retryable, because a sender would repeat the whole request, and its known series would wait behind it. The exception is a
+//! split that is about to make room: see [`deferral`]. Checkpoints also come early, because they free sealed chunks.
 
 mod ballast;
 mod deferral;
@@ -96,7 +96,7 @@ struct Shared {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the process and its growing series need {used_bytes} bytes of memory, {what} are accepted up to {limit_bytes} \
-     (--ingester.memory-limit; give it at least {} MiB, add nodes, or see /docs/operations/reduce#stop-a-cardinality-explosion)",
+     (--ingester.memory-limit; give it {} MiB, add nodes, or see /docs/operations/reduce#stop-a-cardinality-explosion)",
     needed_bytes(*used_bytes) >> 20
 )]
 pub(crate) struct Shortage {
@@ -111,8 +111,8 @@ pub(crate) struct Shortage {
 struct Figures {
     disk: Option<Disk>,
     memory_bytes: Option<u64>,
-    /// The part of it that caches would give up.
-    cached_bytes: u64,
+    /// The part of the resident memory that caches, queries and background work give up.
+    yielding_bytes: u64,
     /// The most resident memory with which writes are accepted.
     limit_bytes: u64,
     forecast: Forecast,
@@ -269,10 +269,10 @@ impl Gate {
         let disk = self.shared.measure.disk();
         let memory_bytes = self.shared.measure.memory_bytes();
         let limit_bytes = memory.limit_bytes().unwrap_or_else(|| self.last().limit_bytes);
-        let cached_bytes = memory.cached_bytes();
+        let yielding_bytes = memory.yielding_bytes();
         head::size_block_cache(limit_bytes);
         let mut last = self.shared.last.write();
-        *last = Figures { disk, memory_bytes, cached_bytes, limit_bytes, forecast: last.forecast };
+        *last = Figures { disk, memory_bytes, yielding_bytes, limit_bytes, ..*last };
         drop(last);
         let answer = self.check();
         if before == reason(&answer) {
@@ -343,6 +343,14 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
+
+    /// A gate that has measured `resident_bytes`, and a disk with much room.
+    pub(super) fn measured(resident_bytes: u64, limit_bytes: u64) -> Gate {
+        let injected = Injected(Arc::new(Mutex::new((50 << 30, resident_bytes))));
+        let gate = Gate::new(Box::new(injected), limit_bytes);
+        gate.measure();
+        gate
+    }
 
     #[derive(Debug, Clone)]
     struct Injected(Arc<Mutex<(u64, u64)>>);

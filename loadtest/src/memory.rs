@@ -1,5 +1,6 @@
 //! An explosion of series under a real memory limit: no node may be killed, and an ordinary load must go on.
 
+mod capacity;
 mod cgroup;
 mod explosion;
 mod reads;
@@ -23,11 +24,14 @@ pub struct MemoryArgs {
     #[arg(long)]
     varve: PathBuf,
     /// Run only these scenarios.
-    #[arg(long, value_delimiter = ',', default_value = "present,past,histograms")]
+    #[arg(long, value_delimiter = ',', default_value = "present,past,histograms,ordinary,resized")]
     only: Vec<Scenario>,
     /// The nodes and their memory.
     #[arg(long, value_delimiter = ',', default_value = "512m,1g,4g,three")]
     setups: Vec<Setup>,
+    /// The samples of each series of the explosion. The default is some more than fill a chunk.
+    #[arg(long, default_value_t = 130)]
+    samples: u32,
 }
 
 impl MemoryArgs {
@@ -42,7 +46,7 @@ impl MemoryArgs {
             |(scenario, setup): &(Scenario, Setup)| format!("{}, {}:", name(scenario), name(setup));
         let run = |(scenario, setup): &(Scenario, Setup)| {
             let folder = tempfile::Builder::new().prefix("varve-memory-").tempdir()?;
-            let outcome = trial::run(&self.varve, folder.path(), *scenario, *setup);
+            let outcome = trial::run(&self.varve, folder.path(), *scenario, *setup, self.samples);
             outcome.with_context(|| format!("see {}", folder.keep().display()))
         };
         Ok(trials::run_all(&trials, 1, out, title, run)?)

@@ -83,7 +83,6 @@ pub async fn trim(memory: ProcessMemory) {
             |pages: Pages| pages.freed as u64 > SHORT_KEPT_BYTES.max(memory.free_bytes() / 2);
         if in_a_row == LOOKS || is_short && (in_a_row > 0 || pages.is_some_and(are_needed)) {
             in_a_row = 0;
-            // It may take a tenth of a second for each gigabyte, so it must not run on a runtime's worker.
             if blocking::run(purge).await.is_err() {
                 return;
             }
@@ -98,8 +97,8 @@ pub async fn trim(memory: ProcessMemory) {
     }
 }
 
-/// Gives all freed pages back to the system.
-fn purge() {
+/// Gives all freed pages back to the system. It blocks for up to a tenth of a second for each gigabyte.
+pub fn purge() {
     // An arena whose decay time becomes zero gives them back at once; `arena.i.purge` would need unsafe code.
     // Arenas that no thread has used yet refuse the change, and have nothing to give.
     for arena in 0..arenas::narenas::read().unwrap_or(0) {

@@ -2,8 +2,8 @@
 //!
 //! The ingester measures resident memory twice a second, which is too late for work that takes hundreds of megabytes at
 //! once, such as a scraped page or a list of series. Such work holds a [`MemoryLease`] for what it is about to allocate.
-//! A lease grows only while resident memory and all leases together stay below the level at which new series are
-//! refused. Leases of less than [`STEP_BYTES`] are free, so ordinary work neither measures nor fails.
+//! A lease grows only while resident memory and all leases together stay below its [`MemoryLevel`].
+//! Leases of less than [`STEP_BYTES`] are free, so ordinary work neither measures nor fails.
 //!
 //! Queries have a higher ceiling, which a [`MemoryGuard`] enforces: a node that is full of series must still show which
 //! ones these are, but the queries' own limit, added to the series, is more than the process may use. The count of its
@@ -60,14 +60,26 @@ struct Budget {
     leased_bytes: Mutex<u64>,
     /// The memory that steps of background work may use beyond their charge. Only other steps leave it alone.
     granted_bytes: AtomicU64,
+    /// The sizes of the running queries at their last checks.
+    query_bytes: AtomicU64,
+}
+
+/// The level up to which a lease may grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemoryLevel {
+    /// New series are refused above it.
+    Series,
+    /// Writes are refused above it. Scrapes may use it, because existing series must still be stored on a full node.
+    Writes,
+    /// The ceiling of queries, for work that leads out of a shortage.
+    Queries,
 }
 
 /// Memory that its holder is about to allocate. It is released when this is dropped.
 #[derive(Debug)]
 pub struct MemoryLease {
     memory: ProcessMemory,
-    /// Whether it may grow up to the ceiling of queries.
-    is_urgent: bool,
+    level: MemoryLevel,
     bytes: usize,
     /// The part of `bytes` that other leases must leave alone.
     charged_bytes: usize,
@@ -118,6 +130,7 @@ impl ProcessMemory {
             resident_bytes,
             leased_bytes: Mutex::new(0),
             granted_bytes: AtomicU64::new(0),
+            query_bytes: AtomicU64::new(0),
         })))
     }
 
@@ -141,10 +154,24 @@ impl ProcessMemory {
         self.0.as_deref().map_or(u64::MAX, free)
     }
 
-    /// The memory of the caches that shrink when it is needed.
+    /// The memory that the process may use, or `u64::MAX` if that is not known.
     #[must_use]
-    pub fn cached_bytes(&self) -> u64 {
-        self.0.as_ref().map_or(0, |_| model::cache::yielding_bytes())
+    pub fn usable_bytes(&self) -> u64 {
+        self.0.as_ref().map_or(u64::MAX, |it| it.usable_bytes.load(Ordering::Relaxed))
+    }
+
+    /// Whether resident memory has passed `level`.
+    #[must_use]
+    pub fn is_above(&self, level: MemoryLevel) -> bool {
+        self.0.as_ref().is_some_and(|it| it.resident_bytes() > it.level_bytes(level))
+    }
+
+    /// The memory that is available to series later: caches shrink, and queries and leased work end.
+    #[must_use]
+    pub fn yielding_bytes(&self) -> u64 {
+        let Some(budget) = &self.0 else { return 0 };
+        let query_bytes = budget.query_bytes.load(Ordering::Relaxed);
+        model::cache::yielding_bytes() + query_bytes + budget.taken_bytes()
     }
 
     /// Lets the caches grow into the free memory, or shrinks them before new series are refused.
@@ -155,16 +182,15 @@ impl ProcessMemory {
         model::cache::fit_into(level_bytes, budget.resident_bytes());
     }
 
-    /// Waits until the kernel is about to kill the process. Returns the memory that it may use.
-    pub async fn exhausted(&self) -> u64 {
+    /// Waits until the kernel is about to kill the process.
+    pub async fn exhausted(&self) {
         let Some(budget) = &self.0 else { return std::future::pending().await };
         loop {
             tokio::time::sleep(WATCH_INTERVAL).await;
-            let usable_bytes = budget.usable_bytes.load(Ordering::Relaxed);
             // A configured limit wins, because `MemoryHigh=` and `ulimit -v` can understate the usable memory.
             let fatal_bytes = budget.limit_bytes().max(budget.percent(FATAL_PERCENT));
             if process::anonymous_bytes() > Some(fatal_bytes) {
-                return usable_bytes;
+                return;
             }
         }
     }
@@ -180,24 +206,16 @@ impl ProcessMemory {
         self.0.as_ref().is_some_and(|it| it.resident_bytes() > it.series_limit_bytes() / 8 * 7)
     }
 
-    /// An empty lease.
+    /// An empty lease that may grow until new series would be refused.
     #[must_use]
     pub fn lease(&self) -> MemoryLease {
-        MemoryLease {
-            memory: self.clone(),
-            is_urgent: false,
-            bytes: 0,
-            charged_bytes: 0,
-            granted_bytes: 0,
-        }
+        self.lease_up_to(MemoryLevel::Series)
     }
 
-    /// An empty lease that may grow up to the ceiling of queries, for work that leads out of a shortage.
+    /// An empty lease that may grow up to `level`.
     #[must_use]
-    pub fn urgent_lease(&self) -> MemoryLease {
-        let mut lease = self.lease();
-        lease.is_urgent = true;
-        lease
+    pub fn lease_up_to(&self, level: MemoryLevel) -> MemoryLease {
+        MemoryLease { memory: self.clone(), level, bytes: 0, charged_bytes: 0, granted_bytes: 0 }
     }
 
     /// Allows one step of background work from `bytes_min` to `bytes_max`: half of the memory that is free or in caches, and
@@ -217,12 +235,10 @@ impl ProcessMemory {
     }
 
     fn try_step(&self, bytes_min: usize, bytes_max: usize) -> Result<MemoryLease, MemoryExhausted> {
-        let taken =
-            |it: &Budget| *it.leased_bytes.lock() + it.granted_bytes.load(Ordering::Relaxed);
-        let taken_bytes = self.0.as_deref().map_or(0, taken);
-        let spare_bytes = self.free_bytes().saturating_add(self.cached_bytes());
+        let taken_bytes = self.0.as_deref().map_or(0, Budget::taken_bytes);
+        let spare_bytes = self.free_bytes().saturating_add(model::cache::yielding_bytes());
         let half = spare_bytes.saturating_sub(taken_bytes) / 2;
-        let mut lease = self.urgent_lease();
+        let mut lease = self.lease_up_to(MemoryLevel::Queries);
         lease.cover(bytes_min)?;
         lease.bytes = usize::try_from(half).unwrap_or(usize::MAX).clamp(bytes_min, bytes_max);
         if let Some(budget) = &self.0 {
@@ -250,8 +266,17 @@ impl Budget {
         series_limit_bytes(self.limit_bytes())
     }
 
-    fn ceiling_bytes(&self) -> u64 {
-        self.limit_bytes().max(self.percent(QUERY_CEILING_PERCENT))
+    fn level_bytes(&self, level: MemoryLevel) -> u64 {
+        match level {
+            MemoryLevel::Series => self.series_limit_bytes(),
+            MemoryLevel::Writes => self.limit_bytes(),
+            MemoryLevel::Queries => self.limit_bytes().max(self.percent(QUERY_CEILING_PERCENT)),
+        }
+    }
+
+    /// The memory that leases and steps may use.
+    fn taken_bytes(&self) -> u64 {
+        *self.leased_bytes.lock() + self.granted_bytes.load(Ordering::Relaxed)
     }
 
     fn percent(&self, percent: u64) -> u64 {
@@ -277,8 +302,7 @@ impl MemoryLease {
     pub fn cover(&mut self, bytes: usize) -> Result<(), MemoryExhausted> {
         let is_step = bytes.saturating_sub(self.charged_bytes) >= STEP_BYTES;
         if let Some(budget) = self.memory.0.as_ref().filter(|_| is_step) {
-            let level_bytes =
-                if self.is_urgent { budget.ceiling_bytes() } else { budget.series_limit_bytes() };
+            let level_bytes = budget.level_bytes(self.level);
             let unused_bytes = level_bytes.saturating_sub(budget.resident_bytes());
             let mut leased_bytes = budget.leased_bytes.lock();
             let others_bytes = *leased_bytes - self.charged_bytes as u64;
@@ -336,14 +360,17 @@ impl MemoryGuard {
             return Ok(());
         }
         self.check_room(added_bytes.max(reserved_bytes().min(UNTOUCHED_BYTES_MAX)))?;
-        self.checked_bytes.store(bytes, Ordering::Relaxed);
+        let before = self.checked_bytes.fetch_max(bytes, Ordering::Relaxed);
+        if let Some(budget) = &self.memory.0 {
+            budget.query_bytes.fetch_add(bytes.saturating_sub(before) as u64, Ordering::Relaxed);
+        }
         Ok(())
     }
 
     fn check_room(&self, needed_bytes: usize) -> Result<(), Failure> {
         let Some(budget) = &self.memory.0 else { return Ok(()) };
         let used_bytes = budget.resident_bytes().saturating_add(*budget.leased_bytes.lock());
-        let free_bytes = budget.ceiling_bytes().saturating_sub(used_bytes);
+        let free_bytes = budget.level_bytes(MemoryLevel::Queries).saturating_sub(used_bytes);
         if needed_bytes as u64 <= free_bytes {
             return Ok(());
         }
@@ -352,6 +379,15 @@ impl MemoryGuard {
              select fewer series, or add memory"
         );
         Err(Failure::new(FailureKind::Unavailable, "err-varve-total-query-memory", text))
+    }
+}
+
+impl Drop for MemoryGuard {
+    fn drop(&mut self) {
+        let bytes = *self.checked_bytes.get_mut() as u64;
+        if let Some(budget) = self.memory.0.as_ref().filter(|_| bytes > 0) {
+            budget.query_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
     }
 }
 
@@ -373,10 +409,10 @@ pub fn default_limit_bytes() -> u64 {
     process::usable_memory_bytes().map_or(u64::MAX, |bytes| bytes / 100 * LIMIT_PERCENT)
 }
 
-/// The memory that a process must be able to use so that it accepts new series with `used_bytes`.
+/// The memory to give a process that uses `used_bytes`, so that it can grow by a quarter before new series are refused.
 #[must_use]
 pub const fn needed_bytes(used_bytes: u64) -> u64 {
-    (used_bytes / series_limit_bytes(LIMIT_PERCENT)).saturating_mul(100)
+    (used_bytes / series_limit_bytes(LIMIT_PERCENT)).saturating_mul(125)
 }
 
 /// The resident memory up to which new series are accepted: 80 % of what the process may use, if the limit is 85 %.

@@ -12,7 +12,7 @@ use model::{Labels, PartitionId, Region, SeriesRef, TenantId, TimestampMs};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::blocks::CompactionLock;
-use crate::checkpoint::restore::HeadError;
+use crate::checkpoint::restore::{HeadError, LoadBudget};
 use crate::command;
 use crate::digest::StateDigest;
 use crate::evicted::PairReader;
@@ -41,6 +41,8 @@ pub struct Head {
     is_damaged: AtomicBool,
     /// Why a command could not be applied.
     failure: OnceLock<StorageError>,
+    /// Limits the loading of a checkpoint that another replica has sent.
+    budget: Option<Arc<dyn LoadBudget>>,
 }
 
 /// Figures of one head for metrics and gates.
@@ -72,9 +74,22 @@ impl Head {
         state_id: u64,
         store: Arc<dyn StateStore>,
     ) -> Result<Self, HeadError> {
+        Self::restore_within(partition, state_id, store, None)
+    }
+
+    /// As [`Head::restore`], within a `budget` that also applies to later reloads.
+    ///
+    /// # Errors
+    /// Also [`StorageError::NoMemory`], when the budget is exhausted.
+    pub fn restore_within(
+        partition: PartitionId,
+        state_id: u64,
+        store: Arc<dyn StateStore>,
+        budget: Option<Arc<dyn LoadBudget>>,
+    ) -> Result<Self, HeadError> {
         let is_damaged = AtomicBool::new(false);
         let view = StoreView { store: &*store, state_id, is_damaged: &is_damaged };
-        let state = State::restore(partition, &view)?;
+        let state = State::restore(partition, &view, budget.as_deref())?;
         let (extent, digest) = (AtomicExtent::new(&state), Mutex::default());
         let (state_id, state) = (AtomicU64::new(state_id), RwLock::new(state));
         let (failure, compaction) = (OnceLock::new(), CompactionLock::default());
@@ -89,6 +104,7 @@ impl Head {
             digest,
             is_damaged,
             failure,
+            budget,
         })
     }
 
@@ -380,7 +396,7 @@ impl Machine for Head {
         /// A partition is in memory twice while it is reloaded, so the heads of a process take turns.
         static RELOADING: Mutex<()> = Mutex::new(());
         let _turn = RELOADING.lock();
-        let read = State::restore(self.partition, &self.store_as(state_id));
+        let read = State::restore(self.partition, &self.store_as(state_id), self.budget.as_deref());
         let new = read.map_err(|error| match error {
             HeadError::Storage(error) => error,
             HeadError::Damaged { .. } => StorageError::Damaged {

@@ -78,7 +78,7 @@ mod unseen_chunks;
 pub use append::{each_borrowed_histogram, each_histogram};
 pub use applied_frame::{AppliedFrame, refusal_text, why_refused};
 pub use blocks::{CompactionBacklog, CompactionStep, size_block_cache};
-pub use checkpoint::restore::{HeadError, stored_series};
+pub use checkpoint::restore::{HeadError, LoadBudget, stored_series};
 pub use closed::{
     ChangedLabels, ChangedSamples, ChangedSeries, ClosedPartition, ClosedSeries, DamagedChunk,
     ShippedChunks, UnreadableSamples,

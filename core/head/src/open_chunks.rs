@@ -14,7 +14,7 @@ use crate::state::State;
 
 /// The size of a chunk with fewer samples does not show how it will grow, because its first sample is not compressed.
 const MEASURED_SAMPLES_MIN: usize = 4;
-/// The same for histograms, whose first sample also has the layout of the buckets.
+/// A histogram chunk needs more samples, because its first one also has the layout of the buckets.
 const MEASURED_HISTOGRAMS_MIN: usize = 16;
 /// The first timestamp and value of a float chunk, and its first interval.
 const FIRST_FLOAT_BITS: usize = 128;
@@ -26,20 +26,20 @@ const SEALED_BYTES_MIN: u64 = 32;
 /// The open chunks of some series, by their kind.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct OpenChunks {
-    /// Those of floats.
+    /// The chunks of float samples.
     pub floats: ChunkSizes,
-    /// Those of native histograms.
+    /// The chunks of native histograms.
     pub histograms: ChunkSizes,
 }
 
 /// The open chunks of one kind, of the series that have not ended.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct ChunkSizes {
-    /// Their current size.
+    /// The current size of all chunks.
     pub bytes: u64,
     /// The number of chunks that have enough samples to show how they grow.
     pub measured: u64,
-    /// The size of those when they are full.
+    /// The size of the measured chunks when they are full.
     pub full_bytes: u64,
     /// The number of the other chunks.
     pub young: u64,
@@ -133,7 +133,7 @@ fn full_floats(open: &XorChunk) -> Option<usize> {
     Some(open.buffer_bytes().max(bits / 8 * 6 / 5))
 }
 
-/// The same for the histograms of a series whose newest sample is at `last_ms`.
+/// The size of the full histogram chunk of a series whose newest sample is at `last_ms`.
 fn full_histograms(series: &SeriesHistograms, last_ms: TimestampMs) -> Option<usize> {
     let open = series.open_chunk();
     let samples = Some(open.samples()).filter(|samples| *samples >= MEASURED_HISTOGRAMS_MIN)?;

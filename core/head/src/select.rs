@@ -51,6 +51,7 @@ pub use label_texts::{
     charged_label_values, label_names, label_names_at_once, label_values, label_values_at_once,
 };
 pub use labels::{charged_series, metadata, series, series_at_once};
+pub use pair_counter::series_sets_bytes;
 pub use remaining::RemainingFragment;
 
 impl Head {

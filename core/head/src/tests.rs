@@ -17,6 +17,7 @@ mod histogram_runs;
 mod key_cuts;
 mod laws;
 mod limits;
+mod load_budget;
 mod metadata;
 mod misplaced;
 mod mixed;

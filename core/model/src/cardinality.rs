@@ -90,7 +90,7 @@ pub struct LabelCardinality {
     pub name: String,
     /// The bytes of memory that it takes, if this pass begins the name.
     pub bytes: u64,
-    /// Its values in this pass, by the series that have them, in no particular order.
+    /// The label's values in this pass, each with its number of series, in no particular order.
     pub values: Vec<Count>,
 }
 

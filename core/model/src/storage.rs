@@ -112,6 +112,9 @@ pub enum StorageError {
         /// What is wrong with it.
         reason: String,
     },
+    /// A checkpoint was not loaded, because the process would have run out of memory.
+    #[error("the series of the partition do not fit into memory")]
+    NoMemory,
     /// A newer version wrote it.
     #[error("{reason}")]
     TooNew {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::{StatusCode, header};
 use bytes::Bytes;
+use chassis::memory::MemoryLevel;
 use client::ClientResponse;
 use flate2::read::MultiGzDecoder;
 use tokio::time::Instant;
@@ -99,7 +100,7 @@ async fn read_body(
     lease.declared_bytes = declared.unwrap_or_default();
     // A target may declare more than it sends.
     let mut body = Vec::with_capacity(lease.declared_bytes.min(DECLARED_BYTES_MAX));
-    let mut memory = lease.room.memory.lease();
+    let mut memory = lease.room.memory.lease_up_to(MemoryLevel::Writes);
     loop {
         let chunk = match response.chunk().await {
             Ok(Some(chunk)) => chunk,

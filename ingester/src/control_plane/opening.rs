@@ -20,7 +20,7 @@ use consensus::{FIRST_NODE, Group, GroupId, Members, NodeIdentity, RaftNode, Sto
 use head::Head;
 use model::PartitionId;
 use model::storage::{StateStore, StorageError};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::config::Config;
 use crate::control_plane::environment::NodeEnvironment;
@@ -40,6 +40,7 @@ use crate::meta::table::{META_REPLICA, Partition, Table};
 use crate::meta::{Meta, MetaCommand};
 use crate::metrics::MessageMetrics;
 use crate::planted::{self, Bug};
+use memory::ReplicaMemory;
 
 /// A node's storage and groups, running.
 #[derive(Debug)]
@@ -63,8 +64,7 @@ pub(crate) struct Opener {
     pub(crate) raft: RaftNode,
     /// Where nodes and partitions are.
     pub(crate) topology: TopologyWatch,
-    /// The series of the checkpoints that it has begun to load.
-    stored_series: Arc<AtomicU64>,
+    memory: Arc<ReplicaMemory>,
 }
 
 /// Opens everything that `storage` has. A node without a cluster waits here until it has one. Others send it only what
@@ -123,7 +123,7 @@ async fn open_groups(
     let environment = Arc::new(environment.with_alone(loopback.is_some().then_some(identity.node)));
     let known_to_raft = Arc::<NodeEnvironment>::clone(&environment);
     let raft = RaftNode::new(identity, storage, known_to_raft, dialer);
-    let opener = Opener { raft, topology, stored_series: Arc::default() };
+    let opener = Opener { raft, topology, memory: ReplicaMemory::new(context.memory.clone()) };
     if let Some(membership) = &membership {
         membership.service.set_identity(identity);
         membership.serve(opener.raft.service());
@@ -141,8 +141,8 @@ async fn open_groups(
     let transport = opener.raft.transport().clone();
     let fitness = Fitness::new(identity.node, opener.topology.clone());
     let meta = MetaAccess { group, transport, clock, fitness };
-    let opening = opener.open_partitions(&meta, progress);
-    let partitions = match memory::within(&context.memory, &opener.stored_series, opening).await {
+    let opening = opener.open_partitions(&meta, gate, progress);
+    let partitions = match opener.memory.watch(opening).await {
         Ok(partitions) => partitions,
         Err(error) => {
             meta.group.stop().await;
@@ -224,6 +224,7 @@ impl Opener {
     async fn open_partitions(
         &self,
         meta: &MetaAccess,
+        gate: &Gate,
         progress: &Readiness,
     ) -> Result<Vec<(PartitionId, Arc<Group<Head>>)>, Error> {
         Box::pin(self.call_off_cut_splits(meta)).await?;
@@ -243,7 +244,24 @@ impl Opener {
             progress.replaying(Replay { done, total });
             Ok::<_, Error>(group.map(|group| (partition.id, group)))
         };
-        let mut opened = futures::future::join_all(here.into_iter().map(open_one)).await;
+        self.memory.set_concurrent(true);
+        let mut opened = futures::future::join_all(here.iter().copied().map(&open_one)).await;
+        self.memory.set_concurrent(false);
+        for (at, partition) in here.into_iter().enumerate() {
+            if !matches!(opened[at], Err(Error::NoMemory { .. })) {
+                continue;
+            }
+            warn!(
+                partition = partition.id.0,
+                "memory is short; sealing open chunks to load a partition"
+            );
+            let groups: Vec<_> = opened.iter().flatten().flatten().map(|(_, it)| &**it).collect();
+            Box::pin(memory::make_room(&groups, meta, gate)).await;
+            opened[at] = Box::pin(open_one(partition)).await;
+            if opened[at].is_err() {
+                break;
+            }
+        }
         if opened.iter().all(Result::is_ok)
             && let Err(error) = self.end_bootstrap(meta).await
         {
@@ -300,20 +318,24 @@ impl Opener {
         }
         let is_founder =
             self.may_bootstrap(partition, id, meta)? || planted::has(Bug::EveryoneFounds);
-        let stored_series = Arc::clone(&self.stored_series);
-        let restore = move |state_id, state: Arc<dyn StateStore>| {
-            stored_series.fetch_add(head::stored_series(state_id, &*state), Ordering::Relaxed);
-            Head::restore(partition_id, state_id, state).map_err(Error::from)
-        };
         let is_cut = log.mark(id, Mark::Cut)?.is_some();
         if is_cut {
             self.delete_behind_cut(id).await?;
         }
-        let group = self.raft.open(id, is_founder, restore).await?;
+        let group = self.raft.open(id, is_founder, self.restore(partition_id)).await?;
         if is_cut {
             self.end_cut(id, meta).await?;
         }
         Ok(group)
+    }
+
+    /// The function that loads a checkpoint of `partition` within the memory of the process.
+    pub(crate) fn restore(
+        &self,
+        partition: PartitionId,
+    ) -> impl FnOnce(u64, Arc<dyn StateStore>) -> Result<Head, Error> + use<> {
+        let memory = Arc::clone(&self.memory);
+        move |state_id, store| memory.restore(partition, state_id, store)
     }
 
     /// Whether the replica begins its partition if it has nothing on disk. With other replicas about it waits for

@@ -15,7 +15,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chassis::blocking;
-use chassis::memory::{MemoryExhausted, MemoryLease, ProcessMemory};
+use chassis::memory::{MemoryExhausted, MemoryLease, MemoryLevel, ProcessMemory};
 use cluster::client::node::{
     AppendOutcome, IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
 };
@@ -26,7 +26,7 @@ use cluster::{AppendAck, ClusterClient, FragmentMessage, IngesterClient};
 use futures::StreamExt;
 use head::{Head, select};
 use model::cardinality::PASS_BYTES;
-use model::{Failure, FailureKind, PartitionId};
+use model::{Failure, FailureKind, PartitionId, TenantId};
 use promql::fragment::Fragment;
 use promql::op::OpError;
 use tokio::time::Instant;
@@ -297,12 +297,26 @@ async fn answer_on_thread(
 fn lease_pass(heads: &[Arc<Head>], memory: &ProcessMemory) -> MemoryLease {
     const BYTES_PER_PAIR: u64 = 4;
     let pairs: u64 = heads.iter().map(|head| head.stats().pairs).sum();
-    let mut lease = memory.urgent_lease();
+    let mut lease = memory.lease_up_to(MemoryLevel::Queries);
     // The smallest pass is free, and a larger one only saves time.
     for bytes in [PASS_BYTES, usize::try_from(pairs * BYTES_PER_PAIR).unwrap_or(usize::MAX)] {
         lease.cover(bytes).ok();
     }
     lease
+}
+
+/// The memory for the sets of series of a pass, which cannot be made smaller.
+fn lease_series_sets(
+    heads: &[Arc<Head>],
+    tenant: &TenantId,
+    memory: &ProcessMemory,
+) -> Result<MemoryLease, OpError> {
+    let mut lease = memory.lease_up_to(MemoryLevel::Queries);
+    lease.cover(select::series_sets_bytes(heads, tenant)).map_err(|error| {
+        let text = format!("this ingester cannot count its series now: {error}; please retry");
+        OpError::new(FailureKind::Unavailable, "err-varve-total-query-memory", text)
+    })?;
+    Ok(lease)
 }
 
 fn list_too_large(error: MemoryExhausted) -> OpError {
@@ -339,11 +353,13 @@ fn answer(
             answer.exemplars = select::exemplars(heads, tenant, sets, request.range);
         }
         IndexQueryKind::Cardinality(after) => {
+            let _sets = lease_series_sets(heads, tenant, memory)?;
             let pass = lease_pass(heads, memory);
             answer.cardinality =
                 select::partial_cardinality(heads, tenant, after.as_ref(), pass.bytes());
         }
         IndexQueryKind::LabelCardinality(query) => {
+            let _sets = lease_series_sets(heads, tenant, memory)?;
             let pass = lease_pass(heads, memory);
             answer.cardinality = select::label_cardinality(heads, request, query, pass.bytes())?;
         }

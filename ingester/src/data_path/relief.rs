@@ -6,8 +6,9 @@
 use std::time::Duration;
 
 use chassis::{Tasks, Ticker};
+use consensus::Group;
 use head::command::encode_seal_pages;
-use head::{ChunkSizes, OpenChunks};
+use head::{ChunkSizes, Head, OpenChunks};
 use proto::raft::MemoryPressure;
 use tracing::warn;
 
@@ -145,16 +146,24 @@ async fn seal(
         if gate.memory_pressure().max(gate.follower_pressure(local.id)) < MemoryPressure::Short {
             continue;
         }
-        for pages in in_commands(local.group.machine().fullest_pages()) {
+        let pages = local.group.machine().fullest_pages();
+        if !pages.is_empty() {
             status.begin_level(level::EVICTION).await?;
-            // After an error, another node leads, and finds the same pages.
-            if local.group.execute(encode_seal_pages(&pages).into()).await.is_err() {
-                break;
-            }
-            has_sealed = true;
+            has_sealed |= seal_pages(&local.group, pages).await;
         }
     }
     Ok(has_sealed)
+}
+
+/// Seals `pages`, which come with their sizes. The cluster must have [`level::EVICTION`]. Returns whether all were sealed;
+/// otherwise another node leads, and finds the same pages.
+pub(crate) async fn seal_pages(group: &Group<Head>, pages: Vec<(u32, u64)>) -> bool {
+    for numbers in in_commands(pages) {
+        if group.execute(encode_seal_pages(&numbers).into()).await.is_err() {
+            return false;
+        }
+    }
+    true
 }
 
 /// Divides pages with their sizes into parts of about [`COMMAND_BYTES`].

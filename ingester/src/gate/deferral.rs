@@ -88,26 +88,10 @@ impl Gate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gate::{Disk, Measure};
 
     /// Leaves memory for 1,000 series.
-    #[derive(Debug)]
-    struct Resident;
-
-    impl Measure for Resident {
-        fn disk(&self) -> Option<Disk> {
-            None
-        }
-
-        fn memory_bytes(&self) -> Option<u64> {
-            Some(14_500_000)
-        }
-    }
-
     fn gate() -> Gate {
-        let gate = Gate::new(Box::new(Resident), 17_000_000);
-        gate.measure();
-        gate
+        crate::gate::tests::measured(14_500_000, 17_000_000)
     }
 
     #[test]

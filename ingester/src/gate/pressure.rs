@@ -27,6 +27,11 @@ pub(crate) struct Forecast {
     pub(crate) checkpoint_bytes: u64,
 }
 
+impl Forecast {
+    /// Has open chunks sealed, whatever memory is resident.
+    pub(crate) const TOO_LARGE: Self = Self { growth_bytes: u64::MAX, checkpoint_bytes: u64::MAX };
+}
+
 /// The last reports of followers, by partition.
 #[derive(Debug, Default)]
 pub(super) struct Followers(Mutex<BTreeMap<PartitionId, Reports>>);
@@ -38,9 +43,9 @@ struct Reports {
 }
 
 impl Figures {
-    /// The resident memory once the series have grown. Caches make room for that.
+    /// The resident memory once the series have grown, partly into memory that other work gives up.
     pub(super) fn projected_bytes(self) -> Option<u64> {
-        let growth_bytes = self.forecast.growth_bytes.saturating_sub(self.cached_bytes);
+        let growth_bytes = self.forecast.growth_bytes.saturating_sub(self.yielding_bytes);
         Some(self.memory_bytes?.saturating_add(growth_bytes))
     }
 }
@@ -95,26 +100,11 @@ mod tests {
     use proto::raft::MemoryPressure::{Full, Short};
 
     use super::*;
-    use crate::gate::{Disk, Measure};
-
-    #[derive(Debug)]
-    struct Resident;
-
-    impl Measure for Resident {
-        fn disk(&self) -> Option<Disk> {
-            None
-        }
-
-        fn memory_bytes(&self) -> Option<u64> {
-            Some(600 << 20)
-        }
-    }
+    use crate::gate::tests::measured;
 
     #[test]
-    fn new_series_are_refused_by_the_forecast_and_chunks_are_sealed_before_a_checkpoint_closes_the_gate()
-     {
-        let gate = Gate::new(Box::new(Resident), 850 << 20);
-        gate.measure();
+    fn the_forecast_refuses_new_series_and_seals_chunks_before_the_gate_closes() {
+        let gate = measured(600 << 20, 850 << 20);
         for (growth_mib, checkpoint_mib, expected) in
             [(200, 250, MemoryPressure::None), (201, 0, Full), (0, 251, Short)]
         {
@@ -128,7 +118,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_report_of_a_follower_expires() {
-        let gate = Gate::new(Box::new(Resident), u64::MAX);
+        let gate = measured(0, u64::MAX);
         gate.note_follower(PartitionId(1), Short);
         gate.note_follower(PartitionId(1), Full);
         assert_eq!(gate.follower_pressure(PartitionId(2)), MemoryPressure::None);

@@ -10,8 +10,6 @@ use crate::http::{HttpConnection, PostResponse, PostTarget};
 use crate::identity::{Cadence, mix};
 use crate::template::{Compression, RequestTemplate};
 
-/// The samples of each series: some more than fill a chunk.
-pub(super) const TICKS: u32 = 130;
 /// Selects the series of every explosion.
 pub(super) const SELECTOR: &str = r#"{run="explosion"}"#;
 const REQUEST_SERIES: u32 = 2_000;
@@ -57,10 +55,10 @@ impl Explosion {
         bail!("{SERIES_MAX} series were accepted")
     }
 
-    /// Sends the other samples of the accepted series, as fast as they are taken.
-    pub(super) fn fill(&mut self) -> anyhow::Result<()> {
+    /// Sends further samples as fast as they are taken, until each accepted series has `samples`.
+    pub(super) fn fill(&mut self, samples: u32) -> anyhow::Result<()> {
         let mut requests = std::mem::take(&mut self.accepted);
-        for tick in 1..TICKS {
+        for tick in 1..samples {
             for request in &mut requests {
                 let response = self.send(request, tick)?;
                 ensure!(response.status == 204, "sample {tick} of known series gets {response:?}");

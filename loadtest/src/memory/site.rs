@@ -50,6 +50,11 @@ struct Node {
 }
 
 impl Setup {
+    /// The limit of the smallest node.
+    pub(super) fn smallest_mib(self) -> u64 {
+        self.limits_mib().iter().copied().min().unwrap_or_default()
+    }
+
     const fn limits_mib(self) -> &'static [u64] {
         match self {
             Self::Small => &[512],
@@ -57,6 +62,15 @@ impl Setup {
             Self::Large => &[4_096],
             Self::Three => &[1_024, 1_024, 512],
         }
+    }
+}
+
+impl Node {
+    fn resize(&mut self, limit_mib: u64) -> anyhow::Result<()> {
+        let cgroup =
+            self.cgroup.as_ref().context("no cgroup could be made, so no limit can change")?;
+        self.limit_mib = limit_mib;
+        Ok(cgroup.set_limit(limit_mib << 20)?)
     }
 }
 
@@ -147,9 +161,33 @@ impl Site {
     /// Kills the smallest node, and starts it again.
     pub(super) fn restart(&mut self) -> anyhow::Result<()> {
         self.check()?;
-        let server = &mut self.nodes.last_mut().context("there is no node")?.server;
+        let server = &mut self.smallest()?.server;
         server.kill()?;
         server.start().map(drop)
+    }
+
+    /// Kills the smallest node if it runs, and starts it with another limit.
+    pub(super) fn restart_with(&mut self, limit_mib: u64) -> anyhow::Result<()> {
+        let node = self.smallest()?;
+        node.server.kill()?;
+        node.resize(limit_mib)?;
+        node.peak_mib = 0;
+        node.server.start().map(drop)
+    }
+
+    /// Doubles the limits of the running nodes.
+    pub(super) fn double_limits(&mut self) -> anyhow::Result<()> {
+        self.nodes.iter_mut().try_for_each(|node| node.resize(2 * node.limit_mib))
+    }
+
+    /// The log of the smallest node.
+    pub(super) fn log(&self) -> anyhow::Result<String> {
+        let folder = self.folder.join(format!("node-{}", self.nodes.len() - 1));
+        Ok(fs::read_to_string(folder.join("log"))?)
+    }
+
+    fn smallest(&mut self) -> anyhow::Result<&mut Node> {
+        self.nodes.last_mut().context("there is no node")
     }
 
     /// Runs a command of `varve` against the first node, and returns its output.

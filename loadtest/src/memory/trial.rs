@@ -13,7 +13,8 @@ use model::Day;
 use testkit::clock::{Stopwatch, now_ms, pause, this_second_ms};
 use testkit::query::{QueryClient, milliseconds};
 
-use super::explosion::{Explosion, SELECTOR, TICKS};
+use super::capacity;
+use super::explosion::{Explosion, SELECTOR};
 use super::reads::{self, DROP_RULES};
 use super::site::{Setup, Site};
 use crate::blast::{Blast, Pace, join};
@@ -47,11 +48,17 @@ pub(super) enum Scenario {
     Past,
     /// As `present`, with native histograms.
     Histograms,
+    /// No explosion, but as many series of `bench growth` as 0.5.0 holds in 70 % of the memory.
+    Ordinary,
+    /// No explosion, but limits that change.
+    Resized,
 }
 
 struct Trial {
     site: Site,
     scenario: Scenario,
+    /// The samples of each series of the explosion.
+    samples: u32,
     began: Stopwatch,
     /// The ledgers of the ordinary load.
     ledgers: Vec<PathBuf>,
@@ -65,13 +72,28 @@ pub(super) fn run(
     folder: &Path,
     scenario: Scenario,
     setup: Setup,
+    samples: u32,
 ) -> anyhow::Result<String> {
     let rules = folder.join("rules.yml");
-    fs::write(&rules, if scenario == Scenario::Past { "groups: []" } else { RULES })?;
-    let site =
+    let has_rules = matches!(scenario, Scenario::Present | Scenario::Histograms);
+    fs::write(&rules, if has_rules { RULES } else { "groups: []" })?;
+    let mut site =
         Site::start(varve, folder, setup, &format!("rule_files: ['{}']\n", rules.display()))?;
-    let mut trial =
-        Trial { site, scenario, began: Stopwatch::start(), ledgers: Vec::new(), restart_ms: 0..0 };
+    if scenario == Scenario::Ordinary {
+        let series = capacity::fill_with_ordinary_series(&mut site, setup)?;
+        return Ok(format!("{series} series, peak {}", site.peaks()));
+    }
+    if scenario == Scenario::Resized {
+        return capacity::resize(&mut site, setup);
+    }
+    let mut trial = Trial {
+        site,
+        scenario,
+        samples,
+        began: Stopwatch::start(),
+        ledgers: Vec::new(),
+        restart_ms: 0..0,
+    };
     let series = if scenario == Scenario::Past { trial.in_past()? } else { trial.in_present()? };
     let mut pause_ms = 0;
     for ledger in trial.ledgers.clone() {
@@ -89,13 +111,14 @@ impl Trial {
     /// Returns the number of accepted series.
     fn in_present(&mut self) -> anyhow::Result<u32> {
         let series = self.beside_ordinary_load(this_second_ms(), |trial| {
-            let series = trial.explode(now_ms() - i64::from(TICKS) * EXPLOSION_STEP_MS)?;
+            let series = trial.explode(now_ms() - i64::from(trial.samples) * EXPLOSION_STEP_MS)?;
             trial.read(series)?;
             let killed_ms = now_ms();
             trial.step("restart", |it| it.site.restart())?;
             trial.restart_ms = killed_ms..now_ms() + RULE_INTERVAL_MS;
             let backup = trial.site.folder.join("backup").display().to_string();
             trial.step("back up", |it| it.site.command(&["backup", &backup]))?;
+            trial.step("take a snapshot", |it| it.take_snapshot())?;
             trial.step("drop, delete and purge", |it| it.remove_explosion())?;
             Ok(series)
         })?;
@@ -171,7 +194,7 @@ impl Trial {
         let mut explosion =
             Explosion::new(&self.site.urls()[0], cadence, self.scenario == Scenario::Histograms)?;
         self.step("explode", |_| explosion.grow())?;
-        self.step(&format!("fill {} series", explosion.series()), |_| explosion.fill())?;
+        self.step(&format!("fill {} series", explosion.series()), |it| explosion.fill(it.samples))?;
         Ok(explosion.series())
     }
 
@@ -184,6 +207,13 @@ impl Trial {
         for (route, request) in reads::ROUTES {
             self.step(route, |_| reads::call(&url, route, *request))?;
         }
+        Ok(())
+    }
+
+    /// Unlike `varve backup`, this writes the backup within the memory of the node.
+    fn take_snapshot(&self) -> anyhow::Result<()> {
+        let url = self.site.urls().pop().unwrap_or_default();
+        ureq::post(format!("{url}/api/v1/admin/tsdb/snapshot")).send_empty()?;
         Ok(())
     }
 

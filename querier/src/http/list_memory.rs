@@ -1,7 +1,7 @@
 //! Keeps lists of series and labels within the memory limits of the query and of the process.
 
 use axum::body::Body;
-use chassis::memory::MemoryExhausted;
+use chassis::memory::{MemoryExhausted, MemoryLevel};
 use model::{Failure, FailureKind, Labels};
 use promql::op::OperatorRuntime;
 
@@ -25,7 +25,7 @@ impl QueryApi {
         &self,
         counts: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        self.memory.urgent_lease().watch(counts).await.map_err(too_large)?
+        self.memory.lease_up_to(MemoryLevel::Queries).watch(counts).await.map_err(too_large)?
     }
 
     /// Charges a body with a list of about `list_bytes`, and then has `encode` write it into an empty buffer.
@@ -35,7 +35,8 @@ impl QueryApi {
         list_bytes: usize,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<Body, Failure> {
-        let (bytes, mut lease) = (list_bytes + ENVELOPE_BYTES, self.memory.lease());
+        let bytes = list_bytes + ENVELOPE_BYTES;
+        let mut lease = self.memory.lease();
         limiter.reserve(bytes)?;
         lease.cover(bytes).map_err(too_large)?;
         let mut body = Vec::with_capacity(bytes);

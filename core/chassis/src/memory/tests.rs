@@ -7,13 +7,39 @@ const MIB: usize = 1 << 20;
 #[test]
 fn leases_share_what_is_not_resident() {
     let memory = ProcessMemory::measured_by(170 << 20, || Some(100 << 20));
-    let (mut first, mut second) = (memory.lease(), memory.lease());
+    let mut first = memory.lease();
+    let mut second = memory.lease();
     first.cover(20 * MIB).unwrap();
     first.cover(40 * MIB).unwrap();
     let expected = MemoryExhausted { needed_bytes: 21 << 20, free_bytes: 20 << 20 };
     assert_eq!(second.cover(21 * MIB), Err(expected));
     drop(first);
     assert_eq!(second.cover(60 * MIB), Ok(()));
+}
+
+#[test]
+fn each_level_leaves_room_for_the_next() {
+    let memory = ProcessMemory::within(None, 1_000 << 20, || Some(820 << 20));
+    let levels = [MemoryLevel::Series, MemoryLevel::Writes, MemoryLevel::Queries];
+    let fits = |mib| levels.map(|level| memory.lease_up_to(level).cover(mib * MIB).is_ok());
+    assert_eq!(fits(30), [false, true, true]);
+    assert_eq!(fits(31), [false, false, true]);
+    assert_eq!(levels.map(|level| memory.is_above(level)), [true, false, false]);
+}
+
+#[test]
+fn the_memory_of_queries_and_leases_yields_while_they_run() {
+    let memory = ProcessMemory::within(None, 1_000 << 20, || Some(300 << 20));
+    let guard = memory.guard();
+    for mib in [10, 40, 20] {
+        guard.check(mib * MIB, MIB, || 0).unwrap();
+    }
+    let mut lease = memory.lease();
+    lease.cover(10 * MIB).unwrap();
+    assert_eq!(memory.yielding_bytes(), 50 << 20);
+    drop(guard);
+    drop(lease);
+    assert_eq!(memory.yielding_bytes(), 0);
 }
 
 #[test]

@@ -439,8 +439,8 @@ impl IngesterReader for ClusterClient {
         let LabelCardinalityRequest { series, names, top, bytes_max } = request;
         let mut merger = LabelCardinalityMerger::new(top);
         loop {
-            let (names, after) = (names.clone(), merger.counted().cloned());
-            let query = LabelCardinalityQuery { names, after, bytes_max };
+            let after = merger.counted().cloned();
+            let query = LabelCardinalityQuery { names: names.clone(), after, bytes_max };
             let subject = IndexQueryKind::LabelCardinality(query);
             let answers = self.answers(subject, series.clone()).await?.into_iter();
             let answers: Vec<_> = answers.map(|answer| answer.cardinality).collect();

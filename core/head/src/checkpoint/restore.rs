@@ -4,6 +4,8 @@
 //! fingerprints and by the numbers of their pairs. Sealed chunks stay where they are. Pages are read a part
 //! after the other, and evicted as they were before, so a start needs no more memory than running does.
 
+use std::cell::Cell;
+use std::fmt::Debug;
 use std::ops::ControlFlow;
 
 use model::closed_days::ClosedDays;
@@ -46,6 +48,12 @@ pub enum HeadError {
     },
 }
 
+/// Ends the loading of a checkpoint before the process runs out of memory.
+pub trait LoadBudget: Debug + Send + Sync {
+    /// Whether nothing more may be loaded.
+    fn is_exhausted(&self) -> bool;
+}
+
 /// Contradicts a record that was read before.
 pub(crate) const CONTRADICTION: RecordError =
     RecordError::Malformed("it contradicts another record");
@@ -57,6 +65,8 @@ pub(crate) const MISSING: RecordError = RecordError::Malformed("some of its reco
 const PAGES_AT_A_TIME: u32 = 1 << 10;
 /// The most series that room is made for beforehand. Of more, most may be evicted.
 const RESERVED_SERIES_MAX: u32 = 1 << 21;
+/// The size of the records that are read between two checks of the [`LoadBudget`].
+const UNCHECKED_BYTES_MAX: usize = 256 << 10;
 
 /// How many series or exemplars have records in the side pages, and what else is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -72,6 +82,8 @@ struct SideRecordCounts {
 struct Reader<'a> {
     partition: PartitionId,
     store: &'a StoreView<'a>,
+    budget: Option<&'a dyn LoadBudget>,
+    unchecked_bytes: Cell<usize>,
 }
 
 /// Whether a record could be read.
@@ -103,6 +115,7 @@ impl State {
     pub(crate) fn restore(
         partition: PartitionId,
         store: &StoreView<'_>,
+        budget: Option<&dyn LoadBudget>,
     ) -> Result<Self, HeadError> {
         let mut state = Self { partition, ..Self::default() };
         let Some(counters) = store.store.get(Column::Meta, &state_key(store.state_id))? else {
@@ -122,7 +135,7 @@ impl State {
                 .map_err(|reason| HeadError::Damaged { partition, what: "reused refs", reason })?;
         }
         state.restore_deletes(store)?;
-        let reader = Reader { partition, store };
+        let reader = Reader { partition, store, budget, unchecked_bytes: Cell::new(0) };
         reader.all("symbols", Column::Symbols, |key, value| state.read_symbols(key, value))?;
         let pages_read = state.read_pages(&reader)?;
         reader.all("metadata", Column::Metadata, |key, value| state.read_family(key, value))?;
@@ -313,11 +326,21 @@ impl Reader<'_> {
         (from, to): (&[u8], &[u8]),
         mut read: impl FnMut(&[u8], &[u8]) -> ReadResult,
     ) -> Result<(), HeadError> {
+        let damaged = |reason| HeadError::Damaged { partition: self.partition, what, reason };
         let mut outcome = Ok(());
         self.store.store.scan(column, from, to, &mut |key, value| {
-            outcome = read(key, value);
+            outcome = self.charge(value.len()).and_then(|()| read(key, value).map_err(damaged));
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        outcome.map_err(|reason| HeadError::Damaged { partition: self.partition, what, reason })
+        outcome
+    }
+
+    fn charge(&self, record_bytes: usize) -> Result<(), HeadError> {
+        let bytes = self.unchecked_bytes.get() + record_bytes;
+        self.unchecked_bytes.set(bytes % UNCHECKED_BYTES_MAX);
+        if bytes >= UNCHECKED_BYTES_MAX && self.budget.is_some_and(LoadBudget::is_exhausted) {
+            return Err(StorageError::NoMemory.into());
+        }
+        Ok(())
     }
 }

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use hashbrown::HashMap;
 use model::cardinality::{Count, LabelCardinality, PairPosition, PartialCardinality, value_hash};
+use model::{TenantId, TimeRange};
 
+use crate::head::Head;
 use crate::index::{NameId, PairId};
+use crate::select::scan::SelectedSeries;
 use crate::state::State;
 
 /// The memory of a counted value without its text, in the table and in the answer.
@@ -15,9 +19,9 @@ const VALUE_BYTES: usize = 80;
 /// The series that have each label pair.
 #[derive(Debug)]
 pub(super) enum PairSeries {
-    /// All that are in memory.
+    /// All series in memory count.
     All,
-    /// Those that were chosen, by the number of the pair.
+    /// The number of selected series, indexed by pair.
     Chosen(Vec<u32>),
 }
 
@@ -25,7 +29,7 @@ pub(super) enum PairSeries {
 #[derive(Debug)]
 pub(super) struct PairCounter<'a> {
     after: Option<&'a PairPosition>,
-    /// It moves towards `after` whenever the pairs take too much memory.
+    /// The last pair of this pass. It moves towards `after` whenever the pairs take too much memory.
     upto: Option<PairPosition>,
     labels: BTreeMap<String, Label>,
     bytes: usize,
@@ -37,6 +41,20 @@ struct Label {
     /// As [`LabelCardinality::bytes`].
     index_bytes: u64,
     series_by_value: HashMap<String, u64>,
+}
+
+/// The most memory that a pass takes for its sets of series, apart from the counted pairs. It visits one head at a time.
+#[must_use]
+pub fn series_sets_bytes(heads: &[Arc<Head>], tenant: &TenantId) -> usize {
+    let of_head = |head: &Arc<Head>| {
+        let state = head.read();
+        let series = state.counters.series.saturating_sub(state.evicted.series()) as usize;
+        let has_deletes = state.deletes.within(tenant, state.held(TimeRange::ALL)).is_some();
+        let hidden_bytes = if has_deletes { size_of::<SelectedSeries>() } else { 0 };
+        // The refs that a search finds are copied once.
+        series * (2 * size_of::<u32>() + hidden_bytes) + state.index.pair_ids() * size_of::<u32>()
+    };
+    heads.iter().map(of_head).max().unwrap_or_default()
 }
 
 impl PairSeries {

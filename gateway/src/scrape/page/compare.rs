@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use chassis::memory::{MemoryLease, ProcessMemory};
+use chassis::memory::{MemoryLease, MemoryLevel, ProcessMemory};
 use model::TimestampMs;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -116,7 +116,7 @@ impl PageComparer {
         room: PageRoom,
     ) -> Result<PageRead, PageError> {
         let (PageBuffers { body, rows }, room) = self.unpack(page, room).await?;
-        let mut memory = self.memory.lease();
+        let mut memory = self.memory.lease_up_to(MemoryLevel::Writes);
         memory.cover(READ_FACTOR * body.len())?;
         let samples = TargetSamples::new(Arc::clone(&scrape.target), scrape.at_ms);
         let samples = TargetSamples { body, rows, room, memory: Some(memory), ..samples };
@@ -254,7 +254,7 @@ impl PageComparer {
 
     /// Charges the memory for unpacking and reading a page of `bytes` that was read before.
     fn charge_old(&self, bytes: usize) -> Result<MemoryLease, PageError> {
-        let mut memory = self.memory.lease();
+        let mut memory = self.memory.lease_up_to(MemoryLevel::Writes);
         memory.cover((1 + READ_FACTOR) * bytes)?;
         Ok(memory)
     }
@@ -288,7 +288,8 @@ impl PageComparer {
         };
         let least = if page.is_gzip { room.bytes.max(ROOM_MIN) } else { page.body.len() };
         let mut room = least.min(limit);
-        let (mut buffers, mut memory) = (self.idle.take(), self.memory.lease());
+        let mut buffers = self.idle.take();
+        let mut memory = self.memory.lease_up_to(MemoryLevel::Writes);
         loop {
             let wanted = u32::try_from(room).unwrap_or(u32::MAX);
             let held = Arc::clone(&self.in_flight).acquire_many_owned(wanted).await;

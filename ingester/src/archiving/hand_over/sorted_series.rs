@@ -147,7 +147,8 @@ mod tests {
             let day = Day::of(BASE_MS + 1);
             let mut expected = closed_series(&RIG.head, day).unwrap();
             expected.sort_by(compare);
-            let (mut sorted, mut found) = (SortedSeries::within(day, bytes_max), Vec::new());
+            let mut sorted = SortedSeries::within(day, bytes_max);
+            let mut found = Vec::new();
             while !sorted.is_done() {
                 found.extend_from_slice(sorted.next(&RIG.head, wanted).unwrap());
                 prop_assert!(bytes_of(&sorted.run) <= bytes_max);

@@ -28,14 +28,13 @@ impl Opener {
         let storage = self.raft.storage();
         if let Some(state_id) = read_state_id(storage.log(), learner)? {
             let state = Arc::clone(storage.state());
-            let head = run_blocking(move || Ok(Head::restore(partition, state_id, state)?)).await?;
+            let restore = self.restore(partition);
+            let head = run_blocking(move || restore(state_id, state)).await?;
             if head.has_all_of(learner) {
                 return self.fork(Arc::new(head), learner).await;
             }
         }
-        let restore =
-            move |state_id, state| Head::restore(partition, state_id, state).map_err(Error::from);
-        self.raft.open(learner, false, restore).await
+        self.raft.open(learner, false, self.restore(partition)).await
     }
 
     /// Begins the group of the partition that `head` has become. Its replica was `learner` until now, does not
