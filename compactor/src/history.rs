@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use archive::copies::lineage;
 use archive::hand_over::{
-    FinishedMerge, ImportOutcome, NextMerge, PartitionLog, Shipment, TableMerges, next_merge,
+    FinishedMerge, Merged, NextMerge, PartitionLog, Shipment, TableMerges, next_merge,
 };
 use archive::imports::{FinishedPiece, PieceName};
 use archive::inbox::ShipmentObject;
-use archive::merges::{MergeInput, MergePlan, Merges};
+use archive::merges::{DayPlan, MergeInput, Merges};
 use archive::{ArchiveError, Path};
 use model::closed_days::ClosedSpan;
 use model::{Day, Failure, TenantId};
@@ -60,11 +60,11 @@ impl History {
     pub(crate) fn add(&mut self, merge: FinishedMerge) {
         self.piece = piece_of(&merge).or(self.piece.take());
         match merge.is_restoring {
-            true => self.recovered.extend(merge.recovered.iter().cloned()),
+            true => self.recovered.extend(merge.merged.recovered().iter().cloned()),
             false => self.recovered.clear(),
         }
-        for (log, span) in &merge.received {
-            self.taken.entry((*log, merge.day, *span)).or_insert(merge.number);
+        for (log, span) in merge.merged.received() {
+            self.taken.entry((*log, merge.merged.day(), *span)).or_insert(merge.number);
         }
         if self.newest.as_ref().is_none_or(|newest| newest.number < merge.number) {
             self.newest = Some(merge);
@@ -164,7 +164,7 @@ impl History {
     }
 
     /// What is to be merged next. `again` has that day merged once more.
-    pub(crate) fn plan(&self, inbox: &[ShipmentObject], again: Option<Day>) -> Option<MergePlan> {
+    pub(crate) fn plan(&self, inbox: &[ShipmentObject], again: Option<Day>) -> Option<DayPlan> {
         let new = inbox.iter().filter(|object| self.merge_of(object).is_none());
         let new: Vec<Shipment> = new.map(|object| object.shipment.clone()).collect();
         let again = again.map(|day| NextMerge { day, archived: self.archived() });
@@ -186,21 +186,19 @@ impl History {
             log: object.shipment.log,
             span: object.shipment.span,
         });
-        Some(MergePlan {
-            number: self.next_number(),
-            day,
+        Some(DayPlan {
             archived,
             inputs: inputs.collect(),
-            ..<_>::default()
+            ..DayPlan::new(self.next_number(), day)
         })
     }
 }
 
 /// The piece that a merge has taken.
 fn piece_of(merge: &FinishedMerge) -> Option<FinishedPiece> {
-    let ImportOutcome { tenant, id, error, .. } = merge.imported.first()?;
-    let name = PieceName::parse(tenant.clone(), merge.day, id)?;
-    Some(FinishedPiece { name, merge: merge.number, has_failed: error.is_some() })
+    let Merged::Import { day, outcome } = &merge.merged else { return None };
+    let name = PieceName::parse(outcome.tenant.clone(), *day, &outcome.id)?;
+    Some(FinishedPiece { name, merge: merge.number, has_failed: outcome.error.is_some() })
 }
 
 fn span_of(object: &ShipmentObject) -> ShippedSpan {

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use archive::Path;
 use archive::claims::{Claim, Claimed};
-use archive::hand_over::{FinishedMerge, ImportOutcome, MERGE_TRIES_MAX};
+use archive::hand_over::{ArchiveStep, FinishedMerge, ImportOutcome, ImportStep, MERGE_TRIES_MAX};
 use archive::imports::{ImportCounts, PieceName, invalid};
-use archive::merges::{ImportInput, MergePlan};
+use archive::merges::{ImportInput, ImportPlan};
 use chassis::Backoff;
 use model::{Failure, FailureKind, TimestampMs};
 use tracing::{info, warn};
@@ -40,7 +40,7 @@ pub(crate) struct ImportQueue<'a> {
 
 impl ImportQueue<'_> {
     /// Removes the pieces that were merged from the queue, and returns the plan for the next one.
-    pub(crate) async fn next(self) -> Result<Option<MergePlan>, Failure> {
+    pub(crate) async fn next(self) -> Result<Option<ImportPlan>, Failure> {
         let imports = &self.resources.archive.imports;
         let mut next = Vec::new();
         for name in imports.waiting().await? {
@@ -57,31 +57,27 @@ impl ImportQueue<'_> {
                 imports.finish(finished).await?;
                 continue;
             }
-            return Ok(Some(MergePlan {
+            return Ok(Some(ImportPlan {
                 number: self.history.next_number(),
                 day: name.day,
                 archived: self.history.archived(),
-                imports: vec![name.to_input()],
-                ..MergePlan::default()
+                input: name.to_input(),
             }));
         }
         Ok(None)
     }
 
     /// Merges the piece of `plan`, or waits until another compactor has. Fails only with retryable errors.
-    pub(crate) async fn merge(
-        self,
-        plan: &MergePlan,
-        input: &ImportInput,
-    ) -> Result<FinishedMerge, Failure> {
+    pub(crate) async fn merge(self, plan: &ImportPlan) -> Result<FinishedMerge, Failure> {
         let archive = &self.resources.archive;
-        let work = Path::from_iter(["merges", &plan.number.to_string(), input.tenant.as_str()]);
+        let work =
+            Path::from_iter(["merges", &plan.number.to_string(), plan.input.tenant.as_str()]);
         let mut backoff = Backoff::new(IMPORT_PAUSE, PAUSE_MAX);
         loop {
             let claimed = archive.claims.take(&work).await?;
             let ended = archive.merges.finished(plan.number).await;
             let finished = match (claimed, ended) {
-                (Claimed::Ours(claim), Ok(None)) => self.attempt(plan, input, claim).await?,
+                (Claimed::Ours(claim), Ok(None)) => self.attempt(plan, claim).await?,
                 (Claimed::Ours(claim), ended) => {
                     claim.give_back().await;
                     ended?
@@ -98,13 +94,12 @@ impl ImportQueue<'_> {
     /// Returns `None` after a failure that is worth another attempt.
     async fn attempt(
         self,
-        plan: &MergePlan,
-        input: &ImportInput,
+        plan: &ImportPlan,
         claim: Claim,
     ) -> Result<Option<FinishedMerge>, Failure> {
         let mut newest_ms = None;
-        self.resources.progress.begin(plan.number, plan.day, &input.tenant);
-        let merged = self.merge_piece(plan, input, claim.failures, &mut newest_ms);
+        self.resources.progress.begin(plan.number, plan.day, &plan.input.tenant);
+        let merged = self.merge_piece(plan, claim.failures, &mut newest_ms);
         let merged = claim.hold(Box::pin(merged)).await;
         self.resources.progress.end();
         let finished = match merged {
@@ -115,7 +110,7 @@ impl ImportQueue<'_> {
                 claim.fail().await?;
                 return Ok(None);
             }
-            merged => self.finish(plan, input, newest_ms, merged).await,
+            merged => self.finish(plan, newest_ms, merged).await,
         };
         claim.give_back().await;
         finished.map(Some)
@@ -124,13 +119,12 @@ impl ImportQueue<'_> {
     /// Sets `newest_ms` even if it fails, because some tables may have the samples.
     async fn merge_piece(
         self,
-        plan: &MergePlan,
-        input: &ImportInput,
+        plan: &ImportPlan,
         failures: u32,
         newest_ms: &mut Option<TimestampMs>,
     ) -> Result<ImportCounts, Failure> {
         let Self { resources, history } = self;
-        let name = PieceName::parse(input.tenant.clone(), plan.day, &input.id);
+        let name = PieceName::parse(plan.input.tenant.clone(), plan.day, &plan.input.id);
         let name = name.ok_or_else(|| invalid("its id cannot be parsed"))?;
         let manifest = resources.archive.imports.manifest(&name).await;
         let manifest = manifest.map_err(|error| of_upload(error.into()))?;
@@ -151,30 +145,31 @@ impl ImportQueue<'_> {
 
     async fn finish(
         self,
-        plan: &MergePlan,
-        input: &ImportInput,
+        plan: &ImportPlan,
         newest_ms: Option<TimestampMs>,
         merged: Result<ImportCounts, Failure>,
     ) -> Result<FinishedMerge, Failure> {
         let Self { resources, history } = self;
-        let ImportInput { tenant, id } = input.clone();
-        let mut record = FinishedMerge { day: plan.day, ..FinishedMerge::after(history.newest()) };
-        record.tables = history.tables_after(&resources.archive, [tenant.clone()].into()).await?;
-        if record.tables.get(&tenant).is_some_and(|merges| merges.contains(&plan.number)) {
-            record.reach_ms = record.reach_ms.max(newest_ms.unwrap_or(TimestampMs::MIN));
+        let ImportInput { tenant, id } = plan.input.clone();
+        let mut reach_ms = TimestampMs::MIN;
+        let mut tables = history.tables_after(&resources.archive, [tenant.clone()].into()).await?;
+        if tables.get(&tenant).is_some_and(|merges| merges.contains(&plan.number)) {
+            reach_ms = newest_ms.unwrap_or(TimestampMs::MIN);
         } else if !history.tables().is_empty() {
             // Without a commit, lost commits may not have been recorded as gaps.
-            record.tables = history.tables();
+            tables = history.tables();
         }
         let ImportCounts { added, dropped, expired } = merged.clone().unwrap_or_default();
         let error = merged.as_ref().err().map(|Failure { message, .. }| {
             message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
         });
-        record.imported = vec![ImportOutcome { tenant, id, taken: added, dropped, expired, error }];
-        let finished = resources.archive.merges.finish(record.clone()).await?;
-        let (tenant, day, merge) = (&input.tenant, plan.day, plan.number);
+        let outcome = ImportOutcome { tenant, id, taken: added, dropped, expired, error };
+        let ImportPlan { number: merge, day, .. } = *plan;
+        let step = ArchiveStep::Import(ImportStep { day, outcome, reach_ms, tables });
+        let appended = resources.archive.merges.append(history.newest(), step).await?;
+        let tenant = &plan.input.tenant;
         match merged {
-            _ if finished != record => {}
+            _ if !appended.is_ours => {}
             Ok(_) => {
                 resources.metrics.imported_days.inc();
                 resources.metrics.imported_samples.inc_by(added);
@@ -185,6 +180,6 @@ impl ImportQueue<'_> {
                 warn!(%tenant, %day, merge, %error, "failed to import a day");
             }
         }
-        Ok(finished)
+        Ok(appended.merge)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use archive::hand_over::ArchiveStep;
 use archive::merges::MergePlan;
 use archive::shared_ranges::RANGE_WORK;
 use archive::store::IDLE_PAUSE_MAX;
@@ -158,13 +159,13 @@ impl Looker {
                 return Ok(Some(purge));
             }
             if let Some(import) = import? {
-                return Ok(Some(import));
+                return Ok(Some(MergePlan::Import(import)));
             }
             let day = self.backlog.next(&self.resources.archive).await?;
             plan = day.and_then(|day| self.history.plan(&objects, Some(day)));
         }
         let Some(plan) = plan else { return Ok(None) };
-        self.inherited().with_kept_copies(plan).await.map(Some)
+        Ok(Some(MergePlan::Day(self.inherited().with_kept_copies(plan).await?)))
     }
 
     /// Makes the next merge, if there is one to be made.
@@ -185,28 +186,35 @@ impl Looker {
             }
         };
         self.has_open_merge = true;
-        let finished = match (plan.purge, plan.imports.first()) {
-            (Some(step), _) => {
-                let Some(finished) = Box::pin(self.purges().take(step)).await? else {
+        let finished = match &plan {
+            MergePlan::Purge { step, .. } => {
+                let Some(finished) = Box::pin(self.purges().take(*step)).await? else {
                     return Ok(false);
                 };
                 self.idle_pauses = SHORT_PAUSES;
                 finished
             }
-            (None, Some(input)) => {
+            MergePlan::Import(plan) => {
                 self.idle_pauses = SHORT_PAUSES;
                 let imports = ImportQueue { resources: &self.resources, history: &self.history };
-                Box::pin(imports.merge(&plan, input)).await?
+                Box::pin(imports.merge(plan)).await?
             }
-            (None, None) => {
-                Merger { resources: &self.resources }.merge(&plan, &self.history).await?
+            MergePlan::Day(plan) => {
+                let finished =
+                    Merger { resources: &self.resources }.merge(plan, &self.history).await?;
+                if !plan.takes_samples() {
+                    self.backlog.note(plan.day);
+                }
+                finished
+            }
+            // The process that has reserved the number may have ended. Otherwise it repeats its step.
+            MergePlan::Reserved { archived, .. } => {
+                let step = ArchiveStep::CatchUp { archived: *archived, reach_ms: i64::MIN };
+                merges.append(self.history.newest(), step).await?.merge
             }
         };
-        if !plan.takes_samples() {
-            self.backlog.note(plan.day);
-        }
         self.history.add(finished);
-        if let Err(error) = self.delete_local_shipments(plan.day).await {
+        if let Err(error) = self.delete_local_shipments(plan.day()).await {
             debug!(%error, "failed to delete merged shipments; a later clean-up will");
         }
         let set_aside = self.history.set_aside().len();

@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use archive::Path;
 use archive::claims::Claimed;
-use archive::hand_over::{FinishedMerge, MERGE_TRIES_MAX, MergePart, set_aside_after};
+use archive::hand_over::{
+    ArchiveStep, DayStep, FinishedMerge, MERGE_TRIES_MAX, MergePart, set_aside_after,
+};
 use archive::inbox::ShipmentObject;
-use archive::merges::MergePlan;
+use archive::merges::DayPlan;
 use chassis::jitter;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -45,7 +47,7 @@ pub(crate) struct Merger<'a> {
 
 /// A merge that is under way.
 struct OpenMerge<'a> {
-    plan: &'a MergePlan,
+    plan: &'a DayPlan,
     history: &'a History,
     /// What it takes, in the order in which values count.
     objects: Vec<ShipmentObject>,
@@ -64,7 +66,7 @@ impl Merger<'_> {
     /// Brings a merge to its end, together with others. Fails only with what may pass.
     pub(crate) async fn merge(
         &self,
-        plan: &MergePlan,
+        plan: &DayPlan,
         history: &History,
     ) -> Result<FinishedMerge, Failure> {
         let mut objects: BTreeMap<Path, ShipmentObject> = BTreeMap::new();
@@ -75,8 +77,7 @@ impl Merger<'_> {
         if !plan.recovered.is_empty() {
             objects.extend(inherited.copies().await?.into_iter().map(|it| (it.path.clone(), it)));
         }
-        let paths = plan.inputs.iter().map(|input| &input.path).chain(&plan.recovered);
-        let found: Vec<_> = paths.filter_map(|path| objects.remove(path)).collect();
+        let found: Vec<_> = plan.paths().filter_map(|path| objects.remove(path)).collect();
         let deletes = match history.newest().and_then(|newest| newest.purge) {
             Some(step) => self.resources.archive.deletes.list(step.list).await?,
             None => Arc::default(),
@@ -132,9 +133,7 @@ impl Merger<'_> {
                 let tenants = committed.map(|(tenant, _)| tenant.clone()).collect();
                 let inherited =
                     Inherited { archive: &self.resources.archive, history: merge.history };
-                let next = FinishedMerge::after(merge.history.newest());
-                let finished = FinishedMerge {
-                    number: merge.plan.number,
+                let step = DayStep {
                     day,
                     archived: merge.plan.archived,
                     received: inputs.map(|input| (input.log, input.span)).collect(),
@@ -142,10 +141,9 @@ impl Merger<'_> {
                     tables: merge.history.tables_after(&self.resources.archive, tenants).await?,
                     recovered: merge.plan.recovered.clone(),
                     reach_ms: inherited.reach_ms(merge.plan, &merge.objects),
-                    has_key_ranges: next.has_key_ranges || merge.plan.has_key_ranges(),
-                    ..next
+                    has_key_ranges: merge.plan.has_key_ranges(),
                 };
-                return Ok(self.finish(finished).await?);
+                return Ok(self.finish(merge, ArchiveStep::Day(step)).await?);
             }
             if let Some(finished) = self.ended(merge.plan).await? {
                 return Ok(finished);
@@ -301,7 +299,7 @@ impl Merger<'_> {
     }
 
     /// How others have ended the merge.
-    async fn ended(&self, plan: &MergePlan) -> Result<Option<FinishedMerge>, Failure> {
+    async fn ended(&self, plan: &DayPlan) -> Result<Option<FinishedMerge>, Failure> {
         let finished = self.resources.archive.merges.finished_after(plan.number - 1).await?;
         Ok(finished.into_iter().next())
     }
@@ -323,21 +321,21 @@ impl Merger<'_> {
 
     /// Ends the merge without receipts.
     async fn give_up(&self, merge: &OpenMerge<'_>) -> Result<FinishedMerge, Failure> {
-        let finished = FinishedMerge {
-            number: merge.plan.number,
-            day: merge.plan.day,
-            ..FinishedMerge::after(merge.history.newest())
-        };
-        self.finish(finished).await
+        self.finish(merge, ArchiveStep::AbandonDay(merge.plan.day)).await
     }
 
-    async fn finish(&self, merge: FinishedMerge) -> Result<FinishedMerge, Failure> {
-        let finished = self.resources.archive.merges.finish(merge).await?;
+    async fn finish(
+        &self,
+        merge: &OpenMerge<'_>,
+        step: ArchiveStep,
+    ) -> Result<FinishedMerge, Failure> {
+        let merges = &self.resources.archive.merges;
+        let finished = merges.append(merge.history.newest(), step).await?.merge;
         self.resources.metrics.merges.inc();
         info!(
             merge = finished.number,
-            day = %finished.day,
-            shipments = finished.received.len(),
+            day = %finished.merged.day(),
+            shipments = finished.merged.received().len(),
             "merged a day into the archive"
         );
         Ok(finished)

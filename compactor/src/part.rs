@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use archive::day_files::MetricRanges;
 use archive::inbox::ShipmentObject;
-use archive::merges::MergePlan;
+use archive::merges::DayPlan;
 use archive::raw::{Floats, LabelColumns};
 use archive::shared_ranges::{RangeOffer, SharedRanges};
 use model::deletes::DeleteList;
@@ -56,7 +56,7 @@ const OPENED_AT_ONCE: usize = 16;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Part<'a> {
     pub(crate) resources: &'a MergeResources,
-    pub(crate) plan: &'a MergePlan,
+    pub(crate) plan: &'a DayPlan,
     pub(crate) tenant: &'a TenantId,
     /// The merges before this one.
     pub(crate) history: &'a History,

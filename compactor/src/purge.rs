@@ -19,7 +19,7 @@ use std::time::Duration;
 use archive::Path;
 use archive::claims::Claimed;
 use archive::deletes::{PurgeStep, edge_days};
-use archive::hand_over::{FinishedMerge, MERGE_TRIES_MAX};
+use archive::hand_over::{ArchiveStep, FinishedMerge, MERGE_TRIES_MAX, PurgedStep};
 use archive::merges::MergePlan;
 use model::deletes::{Delete, DeleteState};
 use model::{Day, Failure, FailureKind, Tier, TimeRange};
@@ -65,11 +65,10 @@ impl Purges<'_> {
             let Some(before) = self.postpone_on_failure(&delete, before)?.flatten() else {
                 continue;
             };
-            return Ok(Some(MergePlan {
+            return Ok(Some(MergePlan::Purge {
                 number: self.history.next_number(),
                 archived: self.history.archived(),
-                purge: Some(PurgeStep { list: stored.number, delete: delete.id, before }),
-                ..MergePlan::default()
+                step: PurgeStep { list: stored.number, delete: delete.id, before },
             }));
         }
         Ok(None)
@@ -179,32 +178,32 @@ impl Purges<'_> {
     }
 
     async fn finish(&mut self, step: PurgeStep, failures: u32) -> Result<FinishedMerge, Failure> {
-        let (archive, history) = (self.archive, self.history);
-        let purge = Some(PurgeStep { delete: 0, ..step });
-        let mut record = FinishedMerge { purge, ..FinishedMerge::after(history.newest()) };
-        let list = archive.deletes.list(step.list).await?;
+        let list = self.archive.deletes.list(step.list).await?;
+        let mut purged = None;
         if let Some(delete) = list.get(step.delete) {
-            let mut result = Box::pin(self.run(delete, step, failures)).await;
-            if result.is_ok()
-                && step.before != Day::NONE
-                && let Some(expected) = record.tables.get_mut(&delete.tenant)
-            {
-                // Readers then detect a table that has lost the commits of this step.
-                let found = archive.gaps.table_merges(&delete.tenant).await;
-                result = found.map(|found| *expected = found);
-            }
-            if self.postpone_on_failure(delete, result)?.is_some() {
-                record.purge = Some(step);
-                if delete.is_whole_tenant()
-                    && delete.range == TimeRange::ALL
-                    && delete.awaits_tables()
-                {
-                    // Nothing remains to be merged of these days.
-                    record.set_aside.retain(|(tenant, _)| *tenant != delete.tenant);
-                }
-            }
+            let result = Box::pin(self.purge(delete, step, failures)).await;
+            purged = self.postpone_on_failure(delete, result)?;
         }
-        Ok(archive.merges.finish(record).await?)
+        let step = purged.map_or(ArchiveStep::AbandonPurge(step), ArchiveStep::Purge);
+        Ok(self.archive.merges.append(self.history.newest(), step).await?.merge)
+    }
+
+    async fn purge(
+        &self,
+        delete: &Delete,
+        step: PurgeStep,
+        failures: u32,
+    ) -> Result<PurgedStep, Failure> {
+        Box::pin(self.run(delete, step, failures)).await?;
+        let tenant = delete.tenant.clone();
+        let is_recorded = self.history.newest().is_some_and(|it| it.tables.contains_key(&tenant));
+        let mut tables = None;
+        if is_recorded && step.before != Day::NONE {
+            tables = Some(self.archive.gaps.table_merges(&tenant).await?);
+        }
+        let is_whole_tenant =
+            delete.is_whole_tenant() && delete.range == TimeRange::ALL && delete.awaits_tables();
+        Ok(PurgedStep { step, tenant, tables, is_whole_tenant })
     }
 
     async fn run(&self, delete: &Delete, step: PurgeStep, failures: u32) -> Result<(), Failure> {

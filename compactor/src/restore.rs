@@ -10,9 +10,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use archive::copies::{CopiedDay, CopyObject, RecoveryCopies};
-use archive::hand_over::FinishedMerge;
+use archive::hand_over::ArchiveStep;
 use archive::inbox::ShipmentObject;
-use archive::merges::MergePlan;
+use archive::merges::{AppendError, DayPlan, MergePlan};
 use archive::restore::{RestoreLosses, reach_of, samples_of};
 use model::{Failure, TimestampMs};
 use tracing::{error, info};
@@ -82,40 +82,37 @@ impl Inherited<'_> {
             return self.end().await;
         };
         take_copies(&mut plan, copies);
-        archive.merges.begin(self.with_kept_copies(plan).await?).await?;
+        archive.merges.begin(MergePlan::Day(self.with_kept_copies(plan).await?)).await?;
         Ok(())
     }
 
     async fn end(&self) -> Result<(), Failure> {
-        let end =
-            FinishedMerge { is_restoring: false, ..FinishedMerge::after(self.history.newest()) };
-        let plan = MergePlan { number: end.number, archived: end.archived, ..MergePlan::default() };
-        let merges = &self.archive.merges;
-        if merges.begin(plan.clone()).await? == plan && !merges.finish(end).await?.is_restoring {
-            info!("the restore is complete");
+        match self.archive.merges.append(self.history.newest(), ArchiveStep::EndRestore).await {
+            Ok(appended) if !appended.merge.is_restoring => info!("the restore is complete"),
+            Ok(_) | Err(AppendError::UnderWay(_)) => {}
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
     /// A merge of a day that is set aside takes all of its inputs again, so also its copies.
-    pub(crate) async fn with_kept_copies(&self, mut plan: MergePlan) -> Result<MergePlan, Failure> {
+    pub(crate) async fn with_kept_copies(&self, mut plan: DayPlan) -> Result<DayPlan, Failure> {
         if self.history.is_set_aside(plan.day) {
             take_copies(&mut plan, self.copies().await?);
         }
         Ok(plan)
     }
 
-    /// The reach after the merge `plan` of these objects. A cluster may write for some seconds until it is fenced.
-    pub(crate) fn reach_ms(&self, plan: &MergePlan, objects: &[ShipmentObject]) -> TimestampMs {
+    /// The newest sample of a lost cluster in these objects of `plan`. A cluster may write for some seconds until it is fenced.
+    pub(crate) fn reach_ms(&self, plan: &DayPlan, objects: &[ShipmentObject]) -> TimestampMs {
         let recovered: BTreeSet<_> = plan.recovered.iter().collect();
         let inherited = objects.iter().filter(|it| {
             self.history.is_inherited(it.shipment.log) || recovered.contains(&it.path)
         });
-        let before_ms = self.history.newest().map_or(TimestampMs::MIN, |it| it.reach_ms);
         let now_ms = self.archive.clock.now_ms();
         let reaches =
             inherited.map(|it| reach_of(samples_of(it).range(), now_ms.min(it.written_ms)));
-        reaches.fold(before_ms, i64::max)
+        reaches.max().unwrap_or(TimestampMs::MIN)
     }
 
     /// Records that an inherited object cannot be read, and moves it away. No partition can ship its samples again.
@@ -151,7 +148,7 @@ impl Inherited<'_> {
     }
 }
 
-fn take_copies(plan: &mut MergePlan, copies: Vec<ShipmentObject>) {
+fn take_copies(plan: &mut DayPlan, copies: Vec<ShipmentObject>) {
     let of_day = copies.into_iter().filter(|it| it.shipment.day == plan.day);
     let earlier = std::mem::replace(&mut plan.recovered, of_day.map(|it| it.path).collect());
     // Shipments of the cluster itself.

@@ -3,10 +3,11 @@
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use archive::merges::{AppendError, MergePlan};
 use archive::store::ArchiveStore;
 use chassis::Context;
 use chassis::problems::Problems;
-use model::{Clock, Day, Failure, FailureKind};
+use model::{Clock, Day, Failure};
 use tokio::sync::{Notify, watch};
 use tracing::error;
 
@@ -129,9 +130,10 @@ impl Compactor {
         history.follow(&archive.merges).await?;
         let number = history.next_number();
         let plan = match history.plan(&archive.inbox.list().await?, Some(day)) {
-            Some(plan) => Some(
-                Inherited { archive: &archive, history: &history }.with_kept_copies(plan).await?,
-            ),
+            Some(plan) => {
+                let inherited = Inherited { archive: &archive, history: &history };
+                Some(MergePlan::Day(inherited.with_kept_copies(plan).await?))
+            }
             None => None,
         };
         if let Some(plan) = plan
@@ -140,9 +142,7 @@ impl Compactor {
         {
             return Ok(number);
         }
-        let text =
-            format!("merge {number} of the archive is in progress; retry when it has finished");
-        Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-conflict", text))
+        Err(AppendError::UnderWay(number).into())
     }
 
     /// Works on the newest store until the process stops. Work on another store is abandoned, as in a crash.

@@ -255,7 +255,7 @@ async fn a_damaged_shipment_is_put_aside_and_shipped_again() {
     let damaged = inbox.list().await.unwrap().into_iter().find(|object| object.shipment.day == DAY);
     store.damage(&damaged.unwrap().path).await;
     let merges = merge_all(&store).await;
-    assert!(merges.last().unwrap().received.is_empty(), "{merges:?}");
+    assert!(merges.last().unwrap().merged.received().is_empty(), "{merges:?}");
     assert!(merges.last().unwrap().archived < DAY);
     let before_ms = BASE_MS + 26 * HOUR_MS;
     assert_eq!(partition.ship(&inbox, before_ms, DAY.previous()).await.len(), 1);

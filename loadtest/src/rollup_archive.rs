@@ -1,7 +1,6 @@
 //! Writes many series straight into the `1h` tier of an archive, as if their finer samples had expired. Sending and merging
 //! them would take hours.
 
-use std::collections::BTreeSet;
 use std::num::NonZero;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,8 +8,8 @@ use std::thread;
 
 use ::archive::day_files::{DayWriter, replace_rollups};
 use ::archive::delta::{DataFile, DeltaTable};
-use ::archive::hand_over::FinishedMerge;
-use ::archive::merges::{MergePlan, Merges};
+use ::archive::hand_over::{ArchiveStep, DayStep};
+use ::archive::merges::{DayPlan, MergePlan, Merges};
 use ::archive::raw::{DayBuffer, LabelColumns, Rollups, compare_series};
 use ::archive::store::{ArchiveStore, Config};
 use ::archive::tables::days::DayVersion;
@@ -141,19 +140,8 @@ fn rollup(series: u32, end_ms: i64) -> Rollup {
 
 /// New partitions read from this record that all days up to `archived` are in the archive.
 async fn record_merge(store: ArchiveStore, archived: Day) -> anyhow::Result<()> {
-    let (merges, number, day) = (Merges::new(store), 1, archived);
-    merges.begin(MergePlan { number, day, archived, ..<_>::default() }).await?;
-    let (received, set_aside, tables) = (vec![], BTreeSet::new(), <_>::default());
-    merges
-        .finish(FinishedMerge {
-            number,
-            day,
-            archived,
-            received,
-            set_aside,
-            tables,
-            ..<_>::default()
-        })
-        .await?;
+    let merges = Merges::new(store);
+    merges.begin(MergePlan::Day(DayPlan::new(1, archived))).await?;
+    merges.append(None, ArchiveStep::Day(DayStep::new(archived))).await?;
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use archive::hand_over::Merged;
 use archive::imports::{
     ImportCounts, ImportTarget, PieceId, PieceManifest, PieceName, PieceState, PieceStatus,
 };
@@ -193,8 +194,12 @@ impl ImportService {
         let finished = imports.finished(tenant, Some(day)).await?;
         let newest = finished.into_iter().filter(|it| it.name.id == id).max_by_key(|it| it.merge);
         let Some(piece) = newest else { return Ok(PieceStatus::default()) };
-        let outcomes = merges.finished(piece.merge).await?.unwrap_or_default().imported;
-        let outcome = outcomes.into_iter().find(|it| it.id == piece.name.to_input().id);
+        let outcome = match merges.finished(piece.merge).await?.unwrap_or_default().merged {
+            Merged::Import { outcome, .. } if outcome.id == piece.name.to_input().id => {
+                Some(outcome)
+            }
+            _ => None,
+        };
         Ok(outcome.map_or_else(PieceStatus::default, |it| PieceStatus {
             state: if piece.has_failed { PieceState::Failed } else { PieceState::Merged },
             merge: Some(piece.merge),

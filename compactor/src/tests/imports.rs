@@ -8,7 +8,7 @@ mod replicas;
 
 use std::collections::BTreeMap;
 
-use archive::hand_over::ImportOutcome;
+use archive::hand_over::{ImportOutcome, Merged};
 use archive::imports::{PieceId, PieceManifest, PieceName, PieceOptions, PieceWriter};
 use archive::raw::Rollups;
 use archive::select::ArchiveReader;
@@ -119,8 +119,10 @@ impl Site {
 
     /// The samples that were added, dropped and expired, or the error.
     async fn outcome(&self) -> Result<[u64; 3], String> {
-        let ImportOutcome { taken, dropped, expired, error, .. } =
-            self.merge().await.imported.remove(0);
+        let Merged::Import { outcome, .. } = self.merge().await.merged else {
+            panic!("the merge has taken no import");
+        };
+        let ImportOutcome { taken, dropped, expired, error, .. } = outcome;
         error.map_or(Ok([taken, dropped, expired]), Err)
     }
 

@@ -10,6 +10,8 @@ use futures::TryStreamExt as _;
 use model::{Tier, TimeRange};
 
 use super::deletes::{begin_purge, hide, purge, without};
+use ::archive::hand_over::{ArchiveStep, DayStep};
+
 use super::*;
 use crate::backlog::days_in;
 
@@ -74,9 +76,17 @@ impl Days {
     /// Rewrites the records of merges as version 0.2.0 wrote them.
     async fn downgrade_records(&self) {
         let merges = archive(&self.store).merges;
+        let mut newest = None;
         for merge in merges.finished_after(0).await.unwrap() {
             self.delete(&format!("merges/{:020}.done", merge.number)).await;
-            merges.finish(FinishedMerge { tables: <_>::default(), ..merge }).await.unwrap();
+            let step = DayStep {
+                archived: merge.archived,
+                received: merge.merged.received().to_vec(),
+                set_aside: merge.set_aside,
+                ..DayStep::new(merge.merged.day())
+            };
+            newest =
+                Some(merges.append(newest.as_ref(), ArchiveStep::Day(step)).await.unwrap().merge);
         }
     }
 
@@ -224,7 +234,7 @@ async fn samples_that_expire_during_a_merge_do_not_leave_the_late_ones_as_the_wh
     days.write(&[Sent::number("new", BASE_MS + 20, 2.0)]);
     days.partition.ship(&archive.inbox, days.archived.end_ms() + 4 * HOUR_MS, days.archived).await;
     let newest = merge_all(&days.store).await.pop().unwrap();
-    assert_eq!(newest.day, DAY);
+    assert_eq!(newest.merged.day(), DAY);
     // In place of the merge's last commit, retention deletes the day.
     let raw = archive.tables.tier(&tenant, Tier::Raw);
     let version = raw.snapshot().await.unwrap().unwrap().version();

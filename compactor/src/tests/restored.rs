@@ -91,7 +91,7 @@ async fn the_newest_day_is_restored_first_and_the_new_cluster_completes_it_later
     copy(&store, 1, &[27]).await;
     assert_eq!(clean_up(&store).await, 3);
     let merges = merge_all(&store).await;
-    let steps: Vec<_> = merges.iter().map(|it| (it.day, it.is_restoring)).collect();
+    let steps: Vec<_> = merges.iter().map(|it| (it.merged.day(), it.is_restoring)).collect();
     // The first window begins at midnight, so the day before has a shipment, too.
     assert_eq!(steps[..4], [Day::NONE, NEXT_DAY, DAY, DAY.previous()].map(|day| (day, true)));
     assert_eq!(steps[4..], [(Day::NONE, false)]);

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use archive::delta::DeltaTable;
-use archive::merges::MergePlan;
+use archive::hand_over::{ArchiveStep, DayStep};
+use archive::merges::{DayPlan, MergePlan};
 use archive::raw::{DaySamples, DetailedRollups, HistogramRollups, Rollups, Table};
 use archive::select::ArchiveReader;
 use archive::tables::{SampleTables, histogram_table};
@@ -296,22 +297,11 @@ async fn empty_days_before_a_sample_from_a_wrong_clock_expire_nothing() {
     let (store, samples) = (TestStore::default(), samples());
     let mut partition = Partition::new(0, 1);
     ship(std::slice::from_mut(&mut partition), &samples, &store).await;
-    let number = merge_all(&store).await.last().unwrap().number + 1;
-    let (merges, day) = (archive(&store).merges, Day(DAY.0 + 30));
-    merges.begin(MergePlan { number, day, archived: day, ..<_>::default() }).await.unwrap();
-    let (received, set_aside) = (Vec::new(), BTreeSet::new());
-    merges
-        .finish(FinishedMerge {
-            number,
-            day,
-            archived: day,
-            received,
-            set_aside,
-            tables: BTreeMap::new(),
-            ..<_>::default()
-        })
-        .await
-        .unwrap();
+    let newest = merge_all(&store).await.pop().unwrap();
+    let merges = archive(&store).merges;
+    let day = Day(DAY.0 + 30);
+    merges.begin(MergePlan::Day(DayPlan::new(newest.number + 1, day))).await.unwrap();
+    merges.append(Some(&newest), ArchiveStep::Day(DayStep::new(day))).await.unwrap();
     let config = Config { retention: Retention::default(), bytes_max: None };
     upkeep(config, &store).clean_up().await.unwrap();
     assert_eq!(read(&store, DAY).await, expected(&samples, DAY));

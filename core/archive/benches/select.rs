@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use archive::day_files::{DayWriter, replace_rollups};
 use archive::delta::{TableChange, TableOperation};
-use archive::hand_over::FinishedMerge;
+use archive::hand_over::{ArchiveStep, DayStep};
 use archive::merges::Merges;
 use archive::raw::{
     DaySamples, Floats, LabelColumns, RollupNumber, Rollups, TableWriter, compare_series, schema,
@@ -64,8 +64,8 @@ async fn archive(clock: &Arc<dyn Clock>) -> ArchiveStore {
         transaction: None,
     };
     table.commit(&change).await.expect("nobody else writes");
-    let merge = FinishedMerge { number: 1, day, archived: day, ..<_>::default() };
-    Merges::new(store.clone()).finish(merge).await.expect("nobody else merges");
+    let step = ArchiveStep::Day(DayStep::new(day));
+    Merges::new(store.clone()).append(None, step).await.expect("nobody else merges");
     store
 }
 

@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use model::{Day, Failure, FailureKind, TimestampMs};
+use model::{Failure, FailureKind, TimestampMs};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,7 @@ pub use self::run::{BackupRun, BackupSource, BackupSummary};
 use crate::copy::{ArchiveCopy, checksum};
 use crate::error::ArchiveError;
 use crate::format::{DELETES_FORMAT, KEY_RANGES_FORMAT};
+use crate::hand_over::Merged;
 use crate::merges::Merges;
 use crate::store::ArchiveStore;
 
@@ -312,7 +313,7 @@ impl Backup {
         let number = self.manifest.merge;
         let later = theirs.finished_after(number).await?;
         Ok(!later.is_empty()
-            && later.iter().all(|merge| merge.day == Day::NONE)
+            && later.iter().all(|merge| merge.merged == Merged::NoDay)
             && theirs.finished(number).await? == ours.finished(number).await?)
     }
 }

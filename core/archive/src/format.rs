@@ -61,13 +61,13 @@ impl ArchiveStore {
 
 #[cfg(test)]
 mod tests {
-    use model::{Cut, Key};
+    use model::{Cut, Day, Key};
 
     use super::*;
-    use crate::hand_over::{FinishedMerge, Shipment};
+    use crate::hand_over::{ArchiveStep, DayStep, Shipment};
     use crate::inbox::Inbox;
     use crate::inbox::tests::shipment;
-    use crate::merges::{MergeInput, MergePlan};
+    use crate::merges::{DayPlan, MergeInput, MergePlan};
     use crate::testing::empty_archive;
 
     async fn has_format(store: &ArchiveStore, path: &str, format: u32) -> bool {
@@ -88,14 +88,16 @@ mod tests {
             let object = writer.unwrap().finish().await.unwrap();
             let Shipment { log, span, .. } = object.shipment;
             let inputs = vec![MergeInput { path: object.path, log, span }];
-            let plan = MergePlan { number: 1, inputs, ..MergePlan::default() };
-            let has_key_ranges = plan.has_key_ranges();
-            let first = FinishedMerge { has_key_ranges, ..FinishedMerge::after(None) };
+            let plan = DayPlan { inputs, ..DayPlan::new(1, Day(0)) };
+            let step = DayStep { has_key_ranges: plan.has_key_ranges(), ..DayStep::new(Day(0)) };
             let merges = Merges::new(store.clone());
-            merges.begin(plan).await.unwrap();
-            let text = serde_json::to_string(&first).unwrap();
-            assert_eq!(text.ends_with(r#","key_ranges":true}"#), merge == 4, "{text}");
-            merges.finish(FinishedMerge::after(Some(&first))).await.unwrap();
+            merges.begin(MergePlan::Day(plan)).await.unwrap();
+            let first = merges.append(None, ArchiveStep::Day(step)).await.unwrap().merge;
+            merges.append(Some(&first), ArchiveStep::AnnounceGaps).await.unwrap();
+            let path = Path::from("merges/00000000000000000001.done");
+            let text = store.read_if_there(&path).await.unwrap().unwrap();
+            let text = str::from_utf8(&text).unwrap();
+            assert_eq!(text.contains(r#","key_ranges":true},"checksum""#), merge == 4, "{text}");
             for record in ["merges/00000000000000000001.json", "merges/00000000000000000002.done"] {
                 assert!(has_format(&store, record, merge).await, "{record}");
             }

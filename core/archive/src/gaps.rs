@@ -30,8 +30,8 @@ pub use self::gap::ArchiveGap;
 use crate::deletes::ArchiveDeletes;
 use crate::delta::{DeltaTable, TableSnapshot};
 use crate::error::ArchiveError;
-use crate::hand_over::{FinishedMerge, TableMerges};
-use crate::merges::{MergePlan, Merges};
+use crate::hand_over::{ArchiveStep, FinishedMerge, Merged, TableMerges};
+use crate::merges::{AppendError, Merges};
 use crate::store::ArchiveStore;
 use crate::tables::days::days_of;
 use crate::tables::{SampleTables, merge_of, text_of};
@@ -136,12 +136,11 @@ impl ArchiveGaps {
         let gaps = handed_over.gaps(newest.as_ref());
         self.record(&gaps).await?;
         // One more than was lost: running queriers look only for the merge after the newest one that they know.
-        let (number, archived) = position(newest.as_ref());
+        let (number, _) = position(newest.as_ref());
+        let step =
+            ArchiveStep::CatchUp { archived: handed_over.left, reach_ms: handed_over.reach_ms };
         for _ in number..=number.max(handed_over.merge) {
-            let mut merge = FinishedMerge::after(newest.as_ref());
-            merge.archived = archived.max(handed_over.left);
-            merge.reach_ms = merge.reach_ms.max(handed_over.reach_ms);
-            newest = Some(self.add(merge).await?);
+            newest = Some(self.merges.append(newest.as_ref(), step.clone()).await?.merge);
         }
         Ok(gaps)
     }
@@ -152,9 +151,9 @@ impl ArchiveGaps {
     /// As [`Self::catch_up`].
     #[chassis::boxed]
     pub async fn skip_empty_days(&self, left: Day) -> Result<(), Failure> {
-        let mut merge = FinishedMerge::after(self.newest().await?.as_ref());
-        merge.archived = merge.archived.max(left);
-        self.add(merge).await.map(drop)
+        let step = ArchiveStep::CatchUp { archived: left, reach_ms: TimestampMs::MIN };
+        self.merges.append(self.newest().await?.as_ref(), step).await?;
+        Ok(())
     }
 
     /// The recorded gaps, and those that commits have left which tables lack. Reads the logs of all tables.
@@ -196,18 +195,18 @@ impl ArchiveGaps {
         let (mut records, mut lost) = (records.buffered(READS_MAX), BTreeSet::new());
         while let Some(record) = records.try_next().await? {
             let record = record.ok_or_else(|| replaced(tenant))?;
-            let written = record.tables.get(tenant).filter(|_| record.has_new_samples());
+            let written = record.tables.get(tenant).filter(|_| record.merged.has_new_samples());
             // An older version did not record whose samples a merge had.
             let is_suspect = record.lacks_tables()
-                && !record.received.is_empty()
+                && !record.merged.received().is_empty()
                 && (found[0] + 1..=expected[0]).contains(&record.number);
             let is_lost = |(table, merge): (usize, &u64)| {
                 *merge == record.number
                     && (found[table] + 1..=expected[table]).contains(merge)
-                    && is_needed(&snapshots, table, record.day)
+                    && is_needed(&snapshots, table, record.merged.day())
             };
             if is_suspect || written.is_some_and(|merges| merges.iter().enumerate().any(is_lost)) {
-                lost.insert(record.day);
+                lost.insert(record.merged.day());
             }
             let merges = record.tables.get(tenant).copied().unwrap_or_default();
             for (table, merge) in merges.into_iter().enumerate() {
@@ -241,15 +240,18 @@ impl ArchiveGaps {
         // The gaps of an older version's merges are found as long as one of these is the newest.
         let mut is_lowered =
             !gaps.is_empty() && newest.as_ref().is_some_and(FinishedMerge::lacks_tables);
-        let mut merge = FinishedMerge::after(newest.as_ref());
-        for (tenant, expected) in &mut merge.tables {
-            for (expected, found) in expected.iter_mut().zip(self.table_merges(tenant).await?) {
-                is_lowered |= found < *expected;
-                *expected = found.min(*expected);
-            }
+        let mut tables = BTreeMap::new();
+        for (tenant, expected) in newest.iter().flat_map(|newest| &newest.tables) {
+            let found = self.table_merges(tenant).await?;
+            is_lowered |= found.iter().zip(expected).any(|(found, expected)| found < expected);
+            tables.insert(tenant.clone(), found);
         }
-        if is_lowered && self.add(merge.clone()).await? != merge {
-            return Err(under_way(merge.number));
+        if is_lowered {
+            let appended =
+                self.merges.append(newest.as_ref(), ArchiveStep::AcceptLoss(tables)).await?;
+            if !appended.is_ours {
+                return Err(AppendError::UnderWay(appended.merge.number).into());
+            }
         }
         for path in gaps.iter().map(path_of) {
             self.store.delete(&path).await?;
@@ -265,16 +267,6 @@ impl ArchiveGaps {
         Ok(newest)
     }
 
-    /// Begins and ends an empty merge. Returns how it has ended, since another process may do the same.
-    async fn add(&self, merge: FinishedMerge) -> Result<FinishedMerge, Failure> {
-        let FinishedMerge { number, day, archived, .. } = merge;
-        let plan = self.merges.begin(MergePlan { number, day, archived, ..<_>::default() }).await?;
-        if plan.day != Day::NONE {
-            return Err(under_way(number));
-        }
-        Ok(self.merges.finish(merge).await?)
-    }
-
     /// The days of `table` from which the merge `record` may have purged samples.
     async fn purged_days(
         &self,
@@ -282,7 +274,8 @@ impl ArchiveGaps {
         table: &TableSnapshot,
     ) -> Result<Vec<Day>, Failure> {
         // The merges of days only repeat the previous step.
-        let step = record.purge.filter(|step| record.day == Day::NONE && step.before != Day::NONE);
+        let step =
+            record.purge.filter(|step| record.merged == Merged::NoDay && step.before != Day::NONE);
         let Some(step) = step else { return Ok(Vec::new()) };
         let list = ArchiveDeletes::new(self.store.clone()).list(step.list).await?;
         let Some(delete) = list.get(step.delete) else { return Ok(Vec::new()) };
@@ -320,11 +313,6 @@ fn is_needed(snapshots: &Snapshots, table: usize, day: Day) -> bool {
 
 fn path_of(gap: &ArchiveGap) -> Path {
     Path::from_iter([FOLDER, &gap.name()])
-}
-
-fn under_way(number: u64) -> Failure {
-    let text = format!("merge {number} of the archive is in progress; retry when it has finished");
-    Failure::new(FailureKind::Unavailable, "err-varve-archive-conflict", text)
 }
 
 /// A merge record is gone that a later one counts on.

@@ -23,16 +23,18 @@
 //! compactor. The store itself tells everybody what is closed and merged. What a partition's log itself decides is in [`model::closed_days`], since a head applies it.
 //! `docs/internals/decisions/archive.md` explains why, and `hand_over/tests.rs` tries it in random order.
 
-mod json;
+mod finished_merge;
 mod merge;
 mod shipment;
+mod step;
 mod time;
 
+pub use finished_merge::{FinishedMerge, ImportOutcome, Merged, TableMerges};
 pub use merge::{
-    FinishedMerge, ImportOutcome, MERGE_TRIES_MAX, MergePart, NextMerge, SET_ASIDE_MAX,
-    TableMerges, next_merge, set_aside_after,
+    MERGE_TRIES_MAX, MergePart, NextMerge, SET_ASIDE_MAX, next_merge, set_aside_after,
 };
 pub use shipment::{PartitionLog, Shipment, shipments_due};
+pub use step::{ArchiveStep, DayStep, ImportStep, PurgedStep};
 pub(crate) use time::WINDOW_MS;
 pub use time::closed_before;
 

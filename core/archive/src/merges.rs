@@ -18,29 +18,27 @@
 //! # Limits
 //! Nobody deletes records. A day is merged every two hours at most, so there are some 10,000 a year, of a few kB.
 
+mod append;
 mod hold;
+mod plan;
 mod record;
 #[cfg(test)]
 mod tests;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use model::closed_days::ClosedSpan;
-use model::{Day, TenantId};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode};
-use serde::{Deserialize, Serialize};
 
 use self::record::Record;
-use crate::as_text;
-use crate::deletes::PurgeStep;
 use crate::error::ArchiveError;
-use crate::format::names_key_range;
-use crate::hand_over::{FinishedMerge, PartitionLog};
+use crate::hand_over::FinishedMerge;
 use crate::store::{self, ArchiveStore};
 
+pub use self::append::{AppendError, Appended};
 pub use self::hold::HeldMerge;
 pub(crate) use self::hold::is_hold;
+pub use self::plan::{DayPlan, ImportInput, ImportPlan, MergeInput, MergePlan};
 
 const FOLDER: &str = "merges";
 
@@ -54,80 +52,6 @@ const READS_MAX: usize = 8;
 #[derive(Debug, Clone)]
 pub struct Merges {
     store: ArchiveStore,
-}
-
-/// What a merge takes: `merges/<number>.json`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MergePlan {
-    /// Its number; the first one is 1.
-    pub number: u64,
-    /// Which day it merges.
-    pub day: Day,
-    /// The newest archived day after it.
-    pub archived: Day,
-    /// What it takes, in the order in which values count.
-    pub inputs: Vec<MergeInput>,
-    /// The imported days that it takes after these.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub imports: Vec<ImportInput>,
-    /// The objects of a lost cluster that it takes. No partition gets a receipt for them.
-    #[serde(default, with = "as_text::paths", skip_serializing_if = "Vec::is_empty")]
-    pub recovered: Vec<Path>,
-    /// The step of a purge that it takes instead of merging a day.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub purge: Option<PurgeStep>,
-}
-
-/// An imported day that a merge takes.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ImportInput {
-    /// Whose samples it has.
-    pub tenant: TenantId,
-    /// Identifies its source and options.
-    pub id: String,
-}
-
-/// An object of the inbox that a merge takes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MergeInput {
-    /// Where it is.
-    #[serde(with = "as_text")]
-    pub path: Path,
-    /// Whose log has fixed its samples.
-    #[serde(flatten)]
-    pub log: PartitionLog,
-    /// Which samples of the day it has.
-    #[serde(flatten)]
-    pub span: ClosedSpan,
-}
-
-impl Default for MergePlan {
-    fn default() -> Self {
-        let (inputs, imports, recovered) = Default::default();
-        Self {
-            number: 0,
-            day: Day::NONE,
-            archived: Day::NONE,
-            inputs,
-            imports,
-            recovered,
-            purge: None,
-        }
-    }
-}
-
-impl MergePlan {
-    /// Whether it has any input. Otherwise it rewrites its day.
-    #[must_use]
-    pub fn takes_samples(&self) -> bool {
-        !(self.inputs.is_empty() && self.imports.is_empty() && self.recovered.is_empty())
-    }
-
-    /// Whether it takes an object with a key range.
-    #[must_use]
-    pub fn has_key_ranges(&self) -> bool {
-        self.inputs.iter().map(|input| &input.path).chain(&self.recovered).any(names_key_range)
-    }
 }
 
 impl Merges {
@@ -222,12 +146,9 @@ impl Merges {
         self.create(&plan).await
     }
 
-    /// Ends a merge. Whoever is first decides how; that is returned.
-    ///
-    /// # Errors
-    /// When the store does not answer. It may have ended all the same.
-    #[chassis::boxed]
-    pub async fn finish(&self, merge: FinishedMerge) -> Result<FinishedMerge, ArchiveError> {
+    /// Stores a record that need not follow from a step.
+    #[cfg(test)]
+    pub(crate) async fn put(&self, merge: FinishedMerge) -> Result<FinishedMerge, ArchiveError> {
         self.create(&merge).await
     }
 

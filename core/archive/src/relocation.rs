@@ -223,7 +223,7 @@ mod tests {
         for (number, day) in (1..).zip(days.iter().copied().map(Day)) {
             let set_aside = has_samples.then(|| (TenantId::anonymous(), day)).into_iter().collect();
             let merge = FinishedMerge { number, archived: day, set_aside, ..<_>::default() };
-            site.merges.finish(merge).await.unwrap();
+            site.merges.put(merge).await.unwrap();
         }
         site
     }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use model::failure::FailureCause;
-use model::{Clock, Day, Failure, FailureKind, TimeRange, TimestampMs};
+use model::{Clock, Failure, FailureKind, TimeRange, TimestampMs};
 use object_store::path::Path;
 use uuid::Uuid;
 
@@ -26,10 +26,10 @@ pub use self::losses::{RestoreLosses, samples_of};
 use crate::copies::{CopyGap, RecoveryCopies, lineage};
 use crate::error::ArchiveError;
 use crate::gaps::ArchiveGaps;
-use crate::hand_over::FinishedMerge;
+use crate::hand_over::{ArchiveStep, FinishedMerge, Merged};
 use crate::inbox::Inbox;
 use crate::leases::NodeLease;
-use crate::merges::{MergePlan, Merges};
+use crate::merges::Merges;
 use crate::store::{self, ArchiveStore};
 
 /// A running cluster claims the clean-up once an hour, even if it has neither leases nor samples.
@@ -149,7 +149,7 @@ impl RestoreSurvey {
 
     /// Whether a restore has taken the archive, and has merged nothing yet.
     fn is_only_prepared(&self) -> bool {
-        self.newest.is_restoring && self.newest.day == Day::NONE
+        self.newest.is_restoring && self.newest.merged == Merged::NoDay
     }
 
     /// Checks whether the owner is running. That takes 15 seconds if it has leases.
@@ -210,22 +210,16 @@ impl RestoreSurvey {
         cluster: Uuid,
         reach_ms: TimestampMs,
     ) -> Result<FinishedMerge, Failure> {
+        let lineage = self.lineage.saturating_add(1);
+        let step = ArchiveStep::Transfer { owner: cluster.to_string(), lineage, reach_ms };
         for _ in 0..ATTEMPTS_MAX {
-            let next = FinishedMerge::after(merges.newest().await?.as_ref());
-            if next.lineage != self.newest.lineage {
+            let newest = merges.newest().await?.unwrap_or_default();
+            if newest.lineage != self.newest.lineage {
                 break;
             }
-            let merge = FinishedMerge {
-                owner: Some(cluster.to_string()),
-                lineage: self.lineage.saturating_add(1),
-                is_restoring: true,
-                reach_ms: next.reach_ms.max(reach_ms),
-                ..next
-            };
-            let (number, archived) = (merge.number, merge.archived);
-            merges.begin(MergePlan { number, archived, ..MergePlan::default() }).await?;
-            if merges.finish(merge.clone()).await? == merge {
-                return Ok(merge);
+            let appended = merges.append(Some(&newest), step.clone()).await?;
+            if appended.is_ours {
+                return Ok(appended.merge);
             }
         }
         Err(self.contested())

@@ -6,6 +6,8 @@ use archive::imports::PieceState;
 use chassis::Context;
 use futures::StreamExt as _;
 
+use ::archive::merges::{ImportPlan, MergePlan};
+
 use super::*;
 use crate::{ImportService, StoredRetention};
 
@@ -105,10 +107,9 @@ async fn an_invalid_day_changes_nothing_and_blocks_nothing() {
         if reason == "failed to read" {
             let merges = archive(&site.store).merges;
             let name = archive(&site.store).imports.waiting().await.unwrap().pop_first().unwrap();
-            let (number, imports) =
-                (merges.newest().await.unwrap().unwrap().number + 1, vec![name.to_input()]);
-            let plan = archive::merges::MergePlan { number, day: DAY, imports, ..<_>::default() };
-            merges.begin(plan).await.unwrap();
+            let number = merges.newest().await.unwrap().unwrap().number + 1;
+            let plan = ImportPlan { number, day: DAY, archived: Day::NONE, input: name.to_input() };
+            merges.begin(MergePlan::Import(plan)).await.unwrap();
             site.store.delete(&Path::from(objects(&site, "imports/waiting").await.remove(0))).await;
         }
         let error = site.outcome().await.unwrap_err();

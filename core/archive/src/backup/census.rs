@@ -16,6 +16,7 @@ use super::{Backup, OBJECTS_AT_ONCE};
 use crate::copies::RecoveryCopies;
 use crate::deletes::ArchiveDeletes;
 use crate::error::ArchiveError;
+use crate::hand_over::Merged;
 use crate::hand_over::{PartitionLog, Shipment};
 use crate::inbox::{Inbox, ShipmentObject, ShippedRow};
 use crate::merges::{FINISHED_MAX, Merges};
@@ -65,10 +66,11 @@ impl Counted {
         let mut counted = Self::default();
         // A damaged older record must not prevent a backup.
         for merge in recent.unwrap_or_default() {
-            for (log, span) in merge.received {
-                counted.add((log, merge.day), span.to);
+            let Merged::Day { day, received, recovered } = merge.merged else { continue };
+            for (log, span) in received {
+                counted.add((log, day), span.to);
             }
-            counted.recovered.extend(merge.recovered);
+            counted.recovered.extend(recovered);
         }
         Ok(counted)
     }

@@ -14,7 +14,7 @@ use super::Backup;
 use crate::copies::RecoveryCopies;
 use crate::delta::DeltaTable;
 use crate::gaps::ArchiveGaps;
-use crate::merges::Merges;
+use crate::merges::{MergePlan, Merges};
 use crate::restore::RestoreSurvey;
 use crate::tables::{SampleTables, merge_of};
 
@@ -61,9 +61,8 @@ impl Backup {
         let gaps = Box::pin(ArchiveGaps::new(archive, Arc::clone(clock)).find()).await?;
         lost.extend(gaps.iter().map(|gap| format!("samples of {gap}")));
         lost.extend(survey.missing.iter().map(|gap| format!("samples of {gap}")));
-        if let Some(plan) = plan {
-            let inputs = plan.inputs.iter().map(|input| &input.path).chain(&plan.recovered);
-            let absent = inputs.filter(|path| self.manifest.get(path).is_none());
+        if let Some(MergePlan::Day(plan)) = plan {
+            let absent = plan.paths().filter(|path| self.manifest.get(path).is_none());
             lost.extend(absent.map(|path| format!("{path}, an input of compaction {begun}")));
         }
         Ok(Shortfall { required, lost })

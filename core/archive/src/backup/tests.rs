@@ -19,8 +19,8 @@ use uuid::Uuid;
 use super::*;
 use crate::deletes::ArchiveDeletes;
 use crate::delta::{DataFile, DeltaTable, FileStatistics, TableChange, TableOperation};
-use crate::hand_over::FinishedMerge;
-use crate::merges::{MergePlan, Merges};
+use crate::hand_over::{FinishedMerge, Merged};
+use crate::merges::{DayPlan, MergePlan, Merges};
 use crate::restore::RestoreSurvey;
 use crate::retention::RetentionRecord;
 use crate::store::remote::{ListQuery, ObjectList, ObjectPart, RemoteFolder};
@@ -76,13 +76,14 @@ async fn advance(store: &ArchiveStore, steps: Range<u64>) {
     let (merges, day) = (Merges::new(store.clone()), Day(20_779));
     for step in steps {
         let number = step / STEPS + 1;
-        let plan = MergePlan { number, day, archived: day, ..MergePlan::default() };
-        let done = FinishedMerge { number, day, archived: day, ..FinishedMerge::default() };
+        let plan = MergePlan::Day(DayPlan::new(number, day));
+        let merged = Merged::of_day(day, Vec::new(), Vec::new());
+        let done = FinishedMerge { number, merged, archived: day, ..FinishedMerge::default() };
         match step % STEPS {
             0 => drop(store.objects().put(&shipment(number), "chunks".into()).await.unwrap()),
             1 => drop(merges.begin(plan).await.unwrap()),
             2 => commit(store, number).await,
-            3 => drop(merges.finish(done).await.unwrap()),
+            3 => drop(merges.put(done).await.unwrap()),
             _ => store.objects().delete(&shipment(number)).await.unwrap(),
         }
     }

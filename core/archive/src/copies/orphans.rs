@@ -13,8 +13,8 @@ use model::{Failure, FailureKind, PartitionId, TimestampMs};
 
 use super::{CopyInventory, CopyObject, RecoveryCopies, lineage};
 use crate::error::ArchiveError;
-use crate::hand_over::{FinishedMerge, PartitionLog};
-use crate::merges::{MergePlan, Merges};
+use crate::hand_over::{ArchiveStep, FinishedMerge, PartitionLog};
+use crate::merges::Merges;
 use crate::restore::reach_of;
 
 /// Attempts to create a manifest before a running leader does.
@@ -108,13 +108,8 @@ impl RecoveryCopies {
         let Some(reach_ms) = reaches.max().filter(|_| !newest.is_restoring) else {
             return Ok(progress(&newest, !newest.is_restoring));
         };
-        let next = FinishedMerge::after(Some(&newest));
-        let (number, archived) = (next.number, next.archived);
-        // A merge that is open ends without receipts, so its inputs are merged again.
-        merges.begin(MergePlan { number, archived, ..MergePlan::default() }).await?;
-        let reach_ms = next.reach_ms.max(reach_ms);
-        let begun = merges.finish(FinishedMerge { is_restoring: true, reach_ms, ..next }).await?;
-        Ok(progress(&begun, false))
+        let begun = merges.append(Some(&newest), ArchiveStep::BeginRestore { reach_ms }).await?;
+        Ok(progress(&begun.merge, false))
     }
 
     /// Deletes orphans that the tables have.

@@ -12,7 +12,7 @@ use super::{ArchiveGap, ArchiveGaps};
 use crate::day_files::{DayWriter, is_version_file, mark_as, replace_rest};
 use crate::delta::{DataFile, DeltaTable, TableSnapshot};
 use crate::error::ArchiveError;
-use crate::hand_over::FinishedMerge;
+use crate::hand_over::ArchiveStep;
 use crate::raw::{DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns, Table};
 use crate::tables::Partition;
 use crate::tables::days::{TableDay, days_of};
@@ -48,9 +48,9 @@ impl ArchiveGaps {
         }
         if !gaps.is_empty() {
             // Queriers read the tables again after a merge. One that is under way has the same effect.
-            let merge = FinishedMerge::after(self.newest().await?.as_ref());
-            if self.merges.open(merge.number).await?.is_none() {
-                self.add(merge).await?;
+            let newest = self.newest().await?.unwrap_or_default();
+            if self.merges.open(newest.number + 1).await?.is_none() {
+                self.merges.append(Some(&newest), ArchiveStep::AnnounceGaps).await?;
             }
         }
         Ok(gaps)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use model::{Day, Failure, TenantId, Tier};
 
 use super::{ArchiveGap, ArchiveGaps, Snapshots, merges_in};
-use crate::hand_over::FinishedMerge;
+use crate::hand_over::{ArchiveStep, FinishedMerge};
 use crate::inbox::Inbox;
 use crate::tables::days::days_of;
 
@@ -30,7 +30,7 @@ impl ArchiveGaps {
         if !gaps.is_empty() {
             self.record(&gaps).await?;
             // Running queriers list the gaps when they see a new merge.
-            self.add(FinishedMerge::after(Some(newest))).await?;
+            self.merges.append(Some(newest), ArchiveStep::AnnounceGaps).await?;
         }
         Ok(())
     }
@@ -67,7 +67,7 @@ impl ArchiveGaps {
             let Some(merge) = merge.filter(FinishedMerge::lacks_tables) else { break };
             let Some(plan) = self.merges.open(number).await? else { break };
             // Without receipts it was given up, and its shipments were merged later.
-            for input in if merge.received.is_empty() { &[][..] } else { &plan.inputs[..] } {
+            for input in if merge.merged.received().is_empty() { &[][..] } else { plan.inputs() } {
                 let Some(object) = objects.iter().find(|it| it.path == input.path) else {
                     continue;
                 };
@@ -76,7 +76,8 @@ impl ArchiveGaps {
                     Err(failure) if !failure.is_retryable() => continue,
                     file => file?,
                 };
-                let parts = file.tenants().iter().map(|tenant| (tenant.clone(), merge.day));
+                let parts =
+                    file.tenants().iter().map(|tenant| (tenant.clone(), merge.merged.day()));
                 for (tenant, day) in parts.filter(|part| !merge.set_aside.contains(part)) {
                     tenants.entry(tenant).or_default().insert(number, day);
                 }

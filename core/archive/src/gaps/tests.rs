@@ -3,6 +3,8 @@
 use model::clock::ManualClock;
 
 use super::*;
+use crate::hand_over::DayStep;
+use crate::merges::{DayPlan, MergePlan};
 use crate::testing::empty_archive;
 
 fn gap(first: i64, last: i64) -> ArchiveGap {
@@ -14,8 +16,8 @@ async fn archive(days: &[i64]) -> ArchiveGaps {
     let gaps = ArchiveGaps::new(empty_archive(), Arc::new(ManualClock::new(0)));
     let mut newest = None;
     for day in days.iter().copied().map(Day) {
-        let merge = FinishedMerge { day, archived: day, ..FinishedMerge::after(newest.as_ref()) };
-        newest = Some(gaps.merges.finish(merge).await.unwrap());
+        let step = ArchiveStep::Day(DayStep::new(day));
+        newest = Some(gaps.merges.append(newest.as_ref(), step).await.unwrap().merge);
     }
     gaps
 }
@@ -52,7 +54,7 @@ async fn exactly_the_days_of_lost_merges_are_recorded_and_their_numbers_are_not_
 #[tokio::test]
 async fn a_merge_that_is_under_way_ends_first_and_the_gap_is_recorded_meanwhile() {
     let gaps = archive(&[10]).await;
-    let plan = MergePlan { number: 2, day: Day(11), archived: Day(11), ..<_>::default() };
+    let plan = MergePlan::Day(DayPlan::new(2, Day(11)));
     gaps.merges.begin(plan).await.unwrap();
     let failure = gaps.catch_up(&handed_over(5, 13, &[])).await.unwrap_err();
     assert_eq!(failure.id, "err-varve-archive-conflict");

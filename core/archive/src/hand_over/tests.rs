@@ -299,11 +299,13 @@ fn orders_lead_everywhere() {
     ];
     assert_eq!(events, BTreeSet::from(expected));
     for (what, is_there) in [
-        ("a day is merged again", merges().any(|merge| merge.day < merge.archived)),
+        ("a day is merged again", merges().any(|merge| merge.merged.day() < merge.archived)),
         (
             "a merge is given up",
             merges().any(|merge| {
-                merge.received.is_empty() && merge.reach_ms == i64::MIN && merge.day != Day::NONE
+                merge.merged.received().is_empty()
+                    && merge.reach_ms == i64::MIN
+                    && merge.merged.day() != Day::NONE
             }),
         ),
         ("a tenant's day is set aside", merges().any(|merge| !merge.set_aside.is_empty())),

@@ -111,6 +111,8 @@ mod tests {
     use model::Day;
 
     use super::*;
+    use crate::hand_over::{ArchiveStep, DayStep};
+    use crate::merges::DayPlan;
     use crate::store::ArchiveStore;
 
     fn merges() -> Merges {
@@ -118,14 +120,7 @@ mod tests {
     }
 
     fn plan(number: u64) -> MergePlan {
-        MergePlan { number, day: Day(3), archived: Day(3), ..<_>::default() }
-    }
-
-    async fn finish(merges: &Merges, number: u64) {
-        let (received, set_aside) = (Vec::new(), <_>::default());
-        let (day, archived) = (Day(3), Day(3));
-        let merge = FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() };
-        merges.finish(merge).await.unwrap();
+        MergePlan::Day(DayPlan::new(number, Day(3)))
     }
 
     #[tokio::test]
@@ -136,7 +131,7 @@ mod tests {
             assert_eq!(merges.hold("s3://b", 5).await.unwrap(), None, "merge 1 is under way");
         }
         assert!(merges.begin(plan(2)).await.is_err(), "it is the last one");
-        finish(&merges, 1).await;
+        merges.append(None, ArchiveStep::Day(DayStep::new(Day(3)))).await.unwrap();
         let held = |is_left| Some(HeldMerge { number: 2, is_left });
         assert_eq!(merges.hold("s3://b", 5).await.unwrap(), held(false));
         let refused = merges.begin(plan(2)).await.unwrap_err().to_string();

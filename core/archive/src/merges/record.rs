@@ -1,58 +1,53 @@
-//! The records as JSON, sealed as commits are.
+//! The records as JSON, sealed as commits are. Only [`stored`] knows their keys.
 
-use model::TimestampMs;
+mod stored;
+
 use object_store::path::Path;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use self::stored::{FIRST_FORMAT, FORMAT, StoredMerge, StoredPlan};
 use super::MergePlan;
 use crate::error::ArchiveError;
 use crate::hand_over::FinishedMerge;
 use crate::{checksum, sealed_json};
 
-/// The format of records that all versions read.
-const FIRST_FORMAT: u32 = 1;
-
-/// The format for imports and restores. Older versions would ignore their keys, but reject a newer format.
-const IMPORTS_FORMAT: u32 = 2;
-
-/// The format for purges.
-const PURGES_FORMAT: u32 = 3;
-
-/// The newest format, for key ranges. Older versions would not find the inputs, and end the merge without them.
-const FORMAT: u32 = 4;
-
 /// What a merge leaves in the store.
-pub(super) trait Record: Serialize + DeserializeOwned + Send + Sync {
+pub(super) trait Record: From<Self::Stored> + Send + Sync {
+    type Stored: for<'a> From<&'a Self> + Serialize + DeserializeOwned;
+
     /// How its name ends.
     const EXTENSION: &str;
 
     fn number(&self) -> u64;
 
-    fn uses_format_2(&self) -> bool;
-
-    fn has_purge(&self) -> bool;
-
-    fn uses_key_ranges(&self) -> bool;
+    /// The oldest format that has all keys of `stored`.
+    fn format(stored: &Self::Stored) -> u32;
 
     /// What it means that a move of the archive has taken its place.
     fn instead(hold: Hold) -> ArchiveError;
 
     /// The bytes of its object.
     fn encode(&self, path: &Path) -> Result<Vec<u8>, ArchiveError> {
-        let older = if self.uses_format_2() { IMPORTS_FORMAT } else { FIRST_FORMAT };
-        let older = if self.has_purge() { PURGES_FORMAT } else { older };
-        encode(path, if self.uses_key_ranges() { FORMAT } else { older }, self)
+        Self::encode_stored(path, &self.into())
+    }
+
+    fn encode_stored(path: &Path, stored: &Self::Stored) -> Result<Vec<u8>, ArchiveError> {
+        encode(path, Self::format(stored), stored)
     }
 
     fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {
+        Self::decode_stored(path, object).map(Self::from)
+    }
+
+    fn decode_stored(path: &Path, object: &[u8]) -> Result<Self::Stored, ArchiveError> {
         let damaged = |reason| ArchiveError::Damaged { object: path.clone(), reason };
         sealed_json::verify(path, object, FORMAT, damaged)?;
         let unread = |error: serde_json::Error| damaged(error.to_string());
         if let Some(hold) = Hold::read(object) {
             return Err(Self::instead(hold));
         }
-        Ok(serde_json::from_slice::<Object<Self>>(object).map_err(unread)?.merge)
+        Ok(serde_json::from_slice::<Object<Self::Stored>>(object).map_err(unread)?.merge)
     }
 }
 
@@ -90,53 +85,37 @@ struct Object<T> {
 }
 
 impl Record for MergePlan {
+    type Stored = StoredPlan;
+
     const EXTENSION: &str = "json";
 
     fn number(&self) -> u64 {
-        self.number
+        Self::number(self)
     }
 
-    fn has_purge(&self) -> bool {
-        self.purge.is_some()
-    }
-
-    fn uses_key_ranges(&self) -> bool {
-        self.has_key_ranges()
+    fn format(stored: &StoredPlan) -> u32 {
+        stored.format()
     }
 
     fn instead(hold: Hold) -> ArchiveError {
         ArchiveError::Moving { to: hold.moves_to }
     }
-
-    fn uses_format_2(&self) -> bool {
-        !self.imports.is_empty() || !self.recovered.is_empty()
-    }
 }
 
 impl Record for FinishedMerge {
+    type Stored = StoredMerge;
+
     const EXTENSION: &str = "done";
 
     fn number(&self) -> u64 {
         self.number
     }
 
-    fn has_purge(&self) -> bool {
-        self.purge.is_some()
-    }
-
-    fn uses_key_ranges(&self) -> bool {
-        self.has_key_ranges
+    fn format(stored: &StoredMerge) -> u32 {
+        stored.format()
     }
 
     fn instead(hold: Hold) -> ArchiveError {
         ArchiveError::Moved { to: hold.moves_to }
-    }
-
-    fn uses_format_2(&self) -> bool {
-        self.reach_ms > TimestampMs::MIN
-            || self.owner.is_some()
-            || self.is_restoring
-            || !self.imported.is_empty()
-            || !self.recovered.is_empty()
     }
 }

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::closed_days::Closing;
-use model::{PartitionId, TenantId, TimestampMs};
+use model::closed_days::{ClosedSpan, Closing};
+use model::{Day, PartitionId, TenantId, TimestampMs};
 use object_store::ObjectStore;
 use object_store::memory::InMemory;
 
 use super::*;
+use crate::hand_over::{ArchiveStep, Merged, PartitionLog};
 
 fn merges() -> (Merges, Arc<dyn ObjectStore>) {
     let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
@@ -25,9 +26,8 @@ fn finished(number: u64) -> FinishedMerge {
     let aside = (TenantId::new("a!-_.*'()").unwrap(), Day(20_778));
     FinishedMerge {
         number,
-        day: Day(20_779),
+        merged: Merged::of_day(Day(20_779), vec![span()], Vec::new()),
         archived: Day(20_779),
-        received: vec![span()],
         set_aside: BTreeSet::from([aside]),
         ..<_>::default()
     }
@@ -37,7 +37,7 @@ fn plan(number: u64) -> MergePlan {
     let (log, span) = span();
     let path = Path::from("inbox/2026-11-22/a.parquet");
     let inputs = vec![MergeInput { path, log, span }];
-    MergePlan { number, day: Day(20_779), archived: Day::NONE, inputs, ..<_>::default() }
+    MergePlan::Day(DayPlan { archived: Day::NONE, inputs, ..DayPlan::new(number, Day(20_779)) })
 }
 
 #[tokio::test]
@@ -45,12 +45,12 @@ async fn whoever_is_first_decides_a_merge() {
     let (merges, _) = merges();
     assert_eq!(merges.open(1).await.unwrap(), None);
     assert_eq!(merges.begin(plan(1)).await.unwrap(), plan(1));
-    let late = MergePlan { inputs: Vec::new(), ..plan(1) };
+    let late = MergePlan::Day(DayPlan::new(1, Day(20_779)));
     assert_eq!(merges.begin(late).await.unwrap(), plan(1));
     assert_eq!(merges.open(1).await.unwrap(), Some(plan(1)));
-    assert_eq!(merges.finish(finished(1)).await.unwrap(), finished(1));
-    let late = FinishedMerge { received: Vec::new(), ..finished(1) };
-    assert_eq!(merges.finish(late).await.unwrap(), finished(1));
+    assert_eq!(merges.put(finished(1)).await.unwrap(), finished(1));
+    let late = FinishedMerge { merged: Merged::NoDay, ..finished(1) };
+    assert_eq!(merges.put(late).await.unwrap(), finished(1));
 }
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn merges_are_followed_from_any_on() {
     assert_eq!(merges.finished_after(0).await.unwrap(), []);
     for number in 1..=30 {
         merges.begin(plan(number)).await.unwrap();
-        merges.finish(finished(number)).await.unwrap();
+        merges.put(finished(number)).await.unwrap();
     }
     merges.begin(plan(31)).await.unwrap();
     assert_eq!(merges.newest().await.unwrap(), Some(finished(30)));
@@ -90,21 +90,20 @@ async fn records_have_the_form_that_the_manual_describes() {
     let id = "00000000-0000-4000-8000-000000000000";
     let input = format!("inbox/{day}/17_1_0_none_90_1795392000000_none_0-32767_{id}.parquet");
     let input = MergeInput { path: Path::from(input), log: first.0, span: first.1 };
-    let plan = MergePlan { number: 7, day, archived: day, inputs: vec![input], ..<_>::default() };
+    let plan = MergePlan::Day(DayPlan { inputs: vec![input], ..DayPlan::new(7, day) });
     let received = vec![first, second];
     let aside = BTreeSet::from([(TenantId::new("a!-_.*'()").unwrap(), day.previous())]);
     let finished = FinishedMerge {
         number: 7,
-        day,
+        merged: Merged::of_day(day, received, Vec::new()),
         archived: day,
-        received,
         set_aside: aside,
         ..<_>::default()
     };
 
     let (merges, objects) = merges();
     merges.begin(plan.clone()).await.unwrap();
-    merges.finish(finished.clone()).await.unwrap();
+    merges.put(finished.clone()).await.unwrap();
     for (name, golden) in GOLDEN {
         let path = Path::from_iter([FOLDER, name]);
         let written = objects.get(&path).await.unwrap().bytes().await.unwrap();
@@ -117,7 +116,7 @@ async fn a_record_names_the_merges_of_tables_as_the_manual_describes() {
     let (merges, objects) = merges();
     let tables = [(TenantId::new("a").unwrap(), [7, 7, 7, 7, 2, 2, 2, 2])].into();
     let finished = FinishedMerge { tables, ..finished(7) };
-    assert_eq!(merges.finish(finished.clone()).await.unwrap(), finished);
+    assert_eq!(merges.put(finished.clone()).await.unwrap(), finished);
     let written = objects.get(&path_of::<FinishedMerge>(7)).await.unwrap().bytes().await.unwrap();
     let written = str::from_utf8(&written).unwrap();
     assert!(written.contains(r#"]],"tables":{"a":[7,7,7,7,2,2,2,2]}},"checksum""#), "{written}");
@@ -126,7 +125,7 @@ async fn a_record_names_the_merges_of_tables_as_the_manual_describes() {
 #[tokio::test]
 async fn a_damaged_record_is_an_error_that_names_it() {
     let (merges, objects) = merges();
-    merges.finish(finished(7)).await.unwrap();
+    merges.put(finished(7)).await.unwrap();
     let path = Path::from("merges/00000000000000000007.done");
     let whole = objects.get(&path).await.unwrap().bytes().await.unwrap();
     for at in 0..whole.len() {
@@ -144,29 +143,33 @@ async fn a_damaged_record_is_an_error_that_names_it() {
 
 fn read<R: Record>(number: u64, golden: &[u8]) -> R {
     let path = path_of::<R>(number);
-    let record = R::decode(&path, golden).unwrap();
-    assert_eq!(str::from_utf8(&record.encode(&path).unwrap()), str::from_utf8(golden));
-    record
+    let stored = R::decode_stored(&path, golden).unwrap();
+    assert_eq!(str::from_utf8(&R::encode_stored(&path, &stored).unwrap()), str::from_utf8(golden));
+    stored.into()
 }
 
 #[test]
 fn records_of_imports_and_restores_have_format_2_and_so_do_all_later_ones() {
     let plan: MergePlan = read(8, include_bytes!("golden/00000000000000000008.json"));
-    assert_eq!(
-        plan.imports,
-        [ImportInput { tenant: TenantId::new("a").unwrap(), id: "0f".into() }]
-    );
+    let MergePlan::Import(plan) = plan else { panic!("{plan:?}") };
+    assert_eq!(plan.input, ImportInput { tenant: TenantId::new("a").unwrap(), id: "0f".into() });
     let done: FinishedMerge = read(8, include_bytes!("golden/00000000000000000008.done"));
-    let next = FinishedMerge::after(Some(&done));
-    assert!(done.has_new_samples() && !next.has_new_samples() && next.uses_format_2());
+    let next = done.apply(ArchiveStep::AnnounceGaps);
+    assert!(done.merged.has_new_samples() && !next.merged.has_new_samples());
+    assert!(next.encode(&path_of::<FinishedMerge>(9)).unwrap().starts_with(br#"{"format":2,"#));
     assert_eq!((next.number, next.archived, next.newest_day()), (9, Day::NONE, plan.day));
     assert_eq!((next.owner.as_deref(), next.lineage, next.is_restoring), (Some("7e0c"), 1, true));
 }
 
 #[test]
 fn records_of_purges_have_format_3_and_so_do_all_later_ones() {
-    let plan: MergePlan = read(9, include_bytes!("golden/00000000000000000009.json"));
-    let done: FinishedMerge = read(9, include_bytes!("golden/00000000000000000009.done"));
-    assert_eq!(plan.purge.map(|step| (step.list, step.delete)), Some((4, 2)));
-    assert_eq!(FinishedMerge::after(Some(&done)).purge, plan.purge);
+    let golden = include_bytes!("golden/00000000000000000009.json");
+    let plan: MergePlan = read(9, golden);
+    assert_eq!(plan.encode(&path_of::<MergePlan>(9)).unwrap(), golden);
+    let MergePlan::Purge { step, .. } = plan else { panic!("{plan:?}") };
+    assert_eq!((step.list, step.delete), (4, 2));
+    let golden = include_bytes!("golden/00000000000000000009.done");
+    let done: FinishedMerge = read(9, golden);
+    assert_eq!(done.encode(&path_of::<FinishedMerge>(9)).unwrap(), golden);
+    assert_eq!(done.apply(ArchiveStep::AnnounceGaps).purge, Some(step));
 }

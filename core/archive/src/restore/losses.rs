@@ -143,7 +143,7 @@ pub(super) async fn missing_shipments(
                 let mut number = manifest.merge;
                 while number < newest.number && from.joined(spans.iter().copied()) < to {
                     number += 1;
-                    let merge = merges.finished(number).await?.filter(|it| it.day == day);
+                    let merge = merges.finished(number).await?.filter(|it| it.merged.day() == day);
                     spans.extend(merge.map(|it| it.receipt(log).spans).unwrap_or_default());
                 }
                 spans.retain(|span| span.from <= to);

@@ -2,10 +2,11 @@
 
 use model::clock::ManualClock;
 use model::closed_days::{ClosedDays, ClosedSpan, Closing, Receipt};
-use model::{KeyRange, PartitionId, Region, SlotSet, TenantId};
+use model::{Day, KeyRange, PartitionId, Region, SlotSet, TenantId};
 
 use super::*;
 use crate::copies::ArchivedClosings;
+use crate::hand_over::DayStep;
 use crate::hand_over::{PartitionLog, Shipment};
 use crate::inbox::ShipmentObject;
 use crate::leases::{Lease, LeaseRole, POLL_INTERVAL};
@@ -147,12 +148,12 @@ async fn a_missing_last_shipment_fails_the_queries_of_its_times_until_it_is_acce
 async fn a_deleted_shipment_of_late_samples_is_missing_unless_it_was_merged() {
     let (store, day) = (empty_archive(), Day(0));
     let merges = Merges::new(store.clone());
-    let first = FinishedMerge { number: 1, day, archived: day, ..FinishedMerge::default() };
-    merges.finish(first.clone()).await.unwrap();
+    let first = merges.append(None, ArchiveStep::Day(DayStep::new(day))).await.unwrap().merge;
     let Shipment { log, span, .. } = lose_last_shipment(&store, [26, 28], 1).await;
     let whole_day = CopyGap { region: Region::all(), start_ms: 1, end_ms: day.end_ms() };
     assert_eq!(survey(&store).await.missing, [whole_day]);
-    merges.finish(FinishedMerge { number: 2, received: vec![(log, span)], ..first }).await.unwrap();
+    let step = DayStep { received: vec![(log, span)], ..DayStep::new(day) };
+    merges.append(Some(&first), ArchiveStep::Day(step)).await.unwrap();
     assert_eq!(survey(&store).await.missing, []);
 }
 

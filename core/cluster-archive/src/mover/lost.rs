@@ -111,7 +111,7 @@ impl Loss {
 mod tests {
     use std::collections::BTreeMap;
 
-    use archive::hand_over::FinishedMerge;
+    use archive::hand_over::{ArchiveStep, DayStep, FinishedMerge};
 
     use super::*;
 
@@ -123,7 +123,7 @@ mod tests {
         };
         assert!(!known(None).is_ahead_of(None));
         for (archived, is_incomplete) in [(Day(6), true), (Day(7), false)] {
-            let last = FinishedMerge { number: 3, archived, ..FinishedMerge::default() };
+            let last = FinishedMerge::default().apply(ArchiveStep::Day(DayStep::new(archived)));
             assert_eq!(known(Some(Day(7).end_ms())).is_ahead_of(Some(&last)), is_incomplete);
         }
     }

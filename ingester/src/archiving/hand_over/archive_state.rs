@@ -66,8 +66,8 @@ impl ArchiveState {
 
     fn keep(&mut self, finished: Vec<FinishedMerge>) {
         for merge in &finished {
-            for (log, span) in &merge.received {
-                self.received.insert((*log, merge.day, *span), merge.number);
+            for (log, span) in merge.merged.received() {
+                self.received.insert((*log, merge.merged.day(), *span), merge.number);
             }
         }
         let there: BTreeSet<_> = self.inbox.iter().map(|it| (it.log, it.day, it.span)).collect();
@@ -112,7 +112,8 @@ impl ArchiveState {
     }
 
     fn spans(&self) -> impl Iterator<Item = (PartitionLog, ClosedSpan)> {
-        let merged = self.finished.iter().chain(&self.newest).flat_map(|merge| &merge.received);
+        let merged =
+            self.finished.iter().chain(&self.newest).flat_map(|merge| merge.merged.received());
         self.inbox.iter().map(|shipment| (shipment.log, shipment.span)).chain(merged.copied())
     }
 
@@ -125,17 +126,14 @@ impl ArchiveState {
 
 #[cfg(test)]
 mod tests {
-    use archive::merges::MergePlan;
+    use archive::hand_over::{ArchiveStep, DayStep};
     use archive::store::ArchiveStore;
 
     use super::*;
 
     async fn finish(merges: &Merges, number: u64) {
-        let (day, archived) = (Day(0), Day(0));
-        merges.begin(MergePlan { number, day, archived, ..<_>::default() }).await.unwrap();
-        let (received, set_aside) = (Vec::new(), Default::default());
-        let merge = FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() };
-        merges.finish(merge).await.unwrap();
+        let newest = merges.finished(number - 1).await.unwrap();
+        merges.append(newest.as_ref(), ArchiveStep::Day(DayStep::new(Day(0)))).await.unwrap();
     }
 
     #[tokio::test]

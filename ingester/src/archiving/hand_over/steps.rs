@@ -91,6 +91,7 @@ impl PartitionInputs<'_> {
 
 #[cfg(test)]
 mod tests {
+    use archive::hand_over::{ArchiveStep, DayStep};
     use model::closed_days::{ClosedSpan, Closing};
     use model::{Day, PartitionId};
 
@@ -101,13 +102,11 @@ mod tests {
 
     fn merge(number: u64, entry: u64) -> FinishedMerge {
         let to = Closing { entry, before_ms: 26 * HOUR_MS };
-        FinishedMerge {
-            number,
-            day: Day(0),
-            archived: Day(0),
-            received: vec![(LOG, ClosedSpan { from: Closing::NONE, to })],
-            ..<_>::default()
-        }
+        let received = vec![(LOG, ClosedSpan { from: Closing::NONE, to })];
+        let step = ArchiveStep::Day(DayStep { received, ..DayStep::new(Day(0)) });
+        let mut merge = FinishedMerge::default().apply(step);
+        merge.number = number;
+        merge
     }
 
     fn closed(generation: u64, merge: u64, hour: i64) -> ClosedDays {

@@ -6,7 +6,7 @@ use archive::ArchiveError;
 use archive::delta::{DataFile, DeltaTable};
 use archive::gaps::ArchiveGaps;
 use archive::inbox::Inbox;
-use archive::merges::Merges;
+use archive::merges::{MergePlan, Merges};
 use archive::raw::FileTail;
 use archive::store::ArchiveStore;
 use archive::tables::days::days_of;
@@ -134,9 +134,9 @@ impl Contents {
         };
         let files = self.files(&[]).await?;
         let merging = merging.map(|plan| Merging {
-            number: plan.number,
-            day: plan.day,
-            shipments: plan.inputs.len(),
+            number: plan.number(),
+            day: plan.day(),
+            shipments: plan.inputs().len(),
         });
         Ok(ArchiveOverview {
             archive: self.store.to_string(),
@@ -176,8 +176,8 @@ impl Contents {
         let plans = stream::iter(merged.saturating_sub(MERGES_OF_A_DAY).max(1)..=merged);
         let plans = plans.map(|number| merges.open(number)).buffered(READS_MAX);
         let plans: Vec<_> = plans.try_collect().await?;
-        let taken = plans.into_iter().flatten().flat_map(|plan| plan.inputs);
-        let taken: BTreeSet<_> = taken.map(|input| input.path).collect();
+        let taken = plans.iter().flatten().flat_map(MergePlan::inputs);
+        let taken: BTreeSet<_> = taken.map(|input| &input.path).collect();
         let mut days = BTreeMap::<Day, Waiting>::new();
         for object in Inbox::new(self.store.clone()).list().await? {
             let day = object.shipment.day;

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use archive::day_files::{DayWriter, replace_rollups};
 use archive::delta::TableChange;
-use archive::hand_over::FinishedMerge;
-use archive::merges::{MergePlan, Merges};
+use archive::hand_over::{ArchiveStep, DayStep};
+use archive::merges::{DayPlan, MergePlan, Merges};
 use archive::raw::{DayBuffer, Floats, LabelColumns, Rollups, Table, compare_series};
 use archive::store::{ArchiveStore, Config};
 use archive::tables::days::DayVersion;
@@ -116,12 +116,10 @@ pub(super) async fn write(
 
 /// Notes a merge after which the archive has all days up to `archived`.
 async fn record(store: &ArchiveStore, number: u64, archived: Day) -> anyhow::Result<()> {
-    let (merges, day) = (Merges::new(store.clone()), archived);
-    merges.begin(MergePlan { number, day, archived, ..<_>::default() }).await?;
-    let (received, set_aside) = (vec![], BTreeSet::new());
-    merges
-        .finish(FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() })
-        .await?;
+    let merges = Merges::new(store.clone());
+    merges.begin(MergePlan::Day(DayPlan::new(number, archived))).await?;
+    let newest = merges.finished(number - 1).await?;
+    merges.append(newest.as_ref(), ArchiveStep::Day(DayStep::new(archived))).await?;
     Ok(())
 }
 

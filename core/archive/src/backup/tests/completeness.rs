@@ -27,7 +27,8 @@ fn omitting(store: &ArchiveStore, text: &str) -> ArchiveStore {
 /// Opens the third merge, with its shipment as an input.
 async fn begin_third(archive: &ArchiveStore) {
     advance(archive, 10..11).await;
-    let plan = MergePlan { number: 3, recovered: vec![shipment(3)], ..MergePlan::default() };
+    let plan =
+        MergePlan::Day(DayPlan { recovered: vec![shipment(3)], ..DayPlan::new(3, Day::NONE) });
     Merges::new(archive.clone()).begin(plan).await.unwrap();
 }
 

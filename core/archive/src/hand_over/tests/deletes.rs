@@ -9,7 +9,7 @@ use super::partition::Key;
 use super::store::{Store, tenant_of};
 use super::world::World;
 use super::{Bug, DAY_MS, Dice};
-use crate::hand_over::FinishedMerge;
+use crate::hand_over::ArchiveStep;
 
 fn name_of(key: Key) -> &'static str {
     if key.series.is_multiple_of(4) { "few" } else { "most" }
@@ -52,7 +52,7 @@ impl Store {
             Arc::make_mut(day).samples.retain(|key, _| !self.is_hidden(*key));
         }
         self.files = files;
-        self.end(FinishedMerge::after(self.finished.last()));
+        self.end(ArchiveStep::AnnounceGaps);
     }
 }
 

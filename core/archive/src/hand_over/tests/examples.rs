@@ -5,14 +5,19 @@ use model::{Cut, Day, Key, PartitionId, Region, RegionMap};
 
 use super::HOUR_MS;
 use crate::hand_over::{
-    FinishedMerge, NextMerge, PartitionLog, Shipment, next_merge, shipments_due,
+    FinishedMerge, Merged, NextMerge, PartitionLog, Shipment, next_merge, shipments_due,
 };
 
 const LOG: PartitionLog = PartitionLog { partition: PartitionId(0), generation: 1 };
 
 fn merged(number: u64, day: Day, archived: Day, shipments: &[Shipment]) -> FinishedMerge {
     let received = shipments.iter().map(|shipment| (shipment.log, shipment.span)).collect();
-    FinishedMerge { number, day, archived, received, ..<_>::default() }
+    FinishedMerge {
+        number,
+        merged: Merged::of_day(day, received, Vec::new()),
+        archived,
+        ..<_>::default()
+    }
 }
 
 #[test]

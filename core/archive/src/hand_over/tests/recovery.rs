@@ -11,7 +11,7 @@ use super::partition::Key;
 use super::store::Store;
 use super::world::World;
 use super::{Bug, Dice};
-use crate::hand_over::{FinishedMerge, PartitionLog};
+use crate::hand_over::{ArchiveStep, PartitionLog};
 
 /// A day's samples that some entries of a log have stored, up to the entry `to`.
 #[derive(Debug, Clone)]
@@ -143,8 +143,7 @@ impl Store {
         for copy in std::mem::take(&mut self.copies) {
             self.put_piece(copy.day, copy.samples, copy.deletes_version);
         }
-        let mut merge = FinishedMerge::after(self.finished.last());
-        merge.reach_ms = self.pieces.iter().map(Piece::newest_ms).fold(merge.reach_ms, i64::max);
-        self.end(merge);
+        let reach_ms = self.pieces.iter().map(Piece::newest_ms).fold(i64::MIN, i64::max);
+        self.end(ArchiveStep::BeginRestore { reach_ms });
     }
 }

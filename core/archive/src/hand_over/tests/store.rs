@@ -11,8 +11,8 @@ use super::partition::Key;
 use super::recovery::RecoveryCopy;
 use super::{Bug, Dice};
 use crate::hand_over::{
-    FinishedMerge, MERGE_TRIES_MAX, MergePart, NextMerge, PartitionLog, Shipment, next_merge,
-    set_aside_after,
+    ArchiveStep, DayStep, FinishedMerge, MERGE_TRIES_MAX, MergePart, NextMerge, PartitionLog,
+    Shipment, next_merge, set_aside_after,
 };
 
 /// An object of the inbox.
@@ -109,7 +109,8 @@ impl Store {
     /// The newest entry of a log of which the store has anything.
     pub(super) fn newest_entry(&self, log: PartitionLog) -> u64 {
         let inbox = self.inbox.iter().map(|parcel| (parcel.shipment.log, parcel.shipment.span));
-        let received = self.finished.iter().flat_map(|merge| merge.received.iter().copied());
+        let received =
+            self.finished.iter().flat_map(|merge| merge.merged.received().iter().copied());
         let spans = inbox.chain(received).filter(|(known, _)| *known == log);
         spans.map(|(_, span)| span.to.entry).max().unwrap_or_default()
     }
@@ -204,10 +205,7 @@ impl Store {
 
     fn give_up(&mut self, merge: &OpenMerge) {
         self.inbox.retain(|parcel| !parcel.is_damaged);
-        self.end(FinishedMerge {
-            day: merge.next.day,
-            ..FinishedMerge::after(self.finished.last())
-        });
+        self.end(ArchiveStep::AbandonDay(merge.next.day));
     }
 
     /// Ends the open merge when each tenant has its part, or is set aside.
@@ -244,16 +242,16 @@ impl Store {
         if tries.is_none() {
             self.pieces.retain(|piece| merge.pieces.iter().all(|taken| taken.id != piece.id));
         }
-        let mut after = FinishedMerge::after(self.finished.last());
+        let mut step =
+            DayStep { archived: next.archived, received, set_aside, ..DayStep::new(next.day) };
         if self.bug != Some(Bug::ImportWithoutReach) {
-            after.reach_ms =
-                merge.pieces.iter().map(Piece::newest_ms).fold(after.reach_ms, i64::max);
+            step.reach_ms = merge.pieces.iter().map(Piece::newest_ms).fold(i64::MIN, i64::max);
         }
-        let (day, archived) = (next.day, next.archived);
-        self.end(FinishedMerge { day, archived, received, set_aside, ..after });
+        self.end(ArchiveStep::Day(step));
     }
 
-    pub(super) fn end(&mut self, merge: FinishedMerge) {
+    pub(super) fn end(&mut self, step: ArchiveStep) {
+        let merge = self.finished.last().unwrap_or(&FinishedMerge::default()).apply(step);
         self.finished.push(merge);
         self.snapshots.push(self.files.clone());
         self.stalled = self.open.take();

@@ -11,7 +11,7 @@ use super::world::{Random, Value, World, values};
 use super::{CACHE_BYTES, START_MS, labels};
 use crate::inbox::Inbox;
 use crate::inbox::tests::{self as shipments, row, shipment};
-use crate::merges::{MergePlan, Merges};
+use crate::merges::{DayPlan, MergePlan, Merges};
 
 const FLIPS: usize = 1_000;
 /// So many that the log has a checkpoint, and commits behind it.
@@ -22,7 +22,7 @@ async fn world() -> World {
     let mut world = World::new(2);
     let inbox = Inbox::new(world.store().clone());
     for merge in 1..=MERGES {
-        let plan = MergePlan { number: merge, day: Day(5), archived: Day::NONE, ..<_>::default() };
+        let plan = MergePlan::Day(DayPlan { archived: Day::NONE, ..DayPlan::new(merge, Day(5)) });
         Merges::new(world.store().clone()).begin(plan).await.unwrap();
         let sample = |at: i64| {
             let labels = labels(&[("job", "a"), ("at", &(at % 4).to_string())]);

@@ -16,7 +16,7 @@ use testkit::mix;
 use super::super::{ArchiveReader, ArchivedSamples, SelectionLimit};
 use crate::day_files::{DayWriter, delete_files, replace_rollups};
 use crate::delta::{DataFile, DeltaTable, TableChange, TableOperation};
-use crate::hand_over::FinishedMerge;
+use crate::hand_over::{FinishedMerge, Merged};
 use crate::merges::Merges;
 use crate::raw::{
     DayBuffer, Floats, HistogramRollups, Histograms, LabelColumns, Rollups, SampleTable, Table,
@@ -160,8 +160,9 @@ impl World {
         self.merge += 1;
         self.archived = self.archived.max(day);
         let (number, archived) = (self.merge, self.archived);
-        let merge = FinishedMerge { number, day, archived, set_aside, ..<_>::default() };
-        self.merges.finish(merge).await.unwrap();
+        let merged = Merged::of_day(day, Vec::new(), Vec::new());
+        let merge = FinishedMerge { number, merged, archived, set_aside, ..<_>::default() };
+        self.merges.put(merge).await.unwrap();
     }
 
     /// Gives a tier some days of a month, in one file, in the place of what it has of them.

@@ -15,10 +15,10 @@ use super::proxy::{Fault, Proxy};
 use super::{azure, s3};
 use crate::delta::DeltaTable;
 use crate::delta::tests::writers::{fault, write};
-use crate::hand_over::FinishedMerge;
+use crate::hand_over::{ArchiveStep, FinishedMerge};
 use crate::inbox::Inbox;
 use crate::inbox::tests::{self as shipments, row, shipment};
-use crate::merges::{MergePlan, Merges};
+use crate::merges::{DayPlan, MergePlan, Merges};
 use crate::store::{ArchiveStore, Error};
 
 /// How often a node calls again, as it does until something is done.
@@ -135,15 +135,14 @@ async fn all_nodes_agree_on_a_merge() {
     for Bucket { sound, faulty, _proxy } in buckets("merged", 4).await {
         let believed = join_all((0..NODES).map(async |node| {
             let merges = Merges::new(faulty.clone());
-            let (day, archived) = (Day(node), Day::NONE);
+            let day = Day(node);
             let mut believed = Vec::new();
             for number in 1..=4 {
-                let plan = MergePlan { number, day, archived, ..<_>::default() };
+                let plan = MergePlan::Day(DayPlan::new(number, day));
                 let plan = persist(async || merges.begin(plan.clone()).await).await;
-                let (received, set_aside) = <_>::default();
-                let end =
-                    FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() };
-                let end = persist(async || merges.finish(end.clone()).await).await;
+                let newest = FinishedMerge { number: number - 1, ..<_>::default() };
+                let end = newest.apply(ArchiveStep::AbandonDay(day));
+                let end = persist(async || merges.put(end.clone()).await).await;
                 believed.push((plan, end));
             }
             believed

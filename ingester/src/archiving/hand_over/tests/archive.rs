@@ -1,13 +1,13 @@
 //! An archive for tests. Its inbox and its merges are real; instead of tables it has a map of samples, so that a test can
 //! compare them with what was written.
 
-use archive::hand_over::{FinishedMerge, Shipment, next_merge};
+use archive::hand_over::{ArchiveStep, DayStep, FinishedMerge, Shipment, next_merge};
 use archive::inbox::{Inbox, ShipmentObject};
-use archive::merges::{MergeInput, MergePlan, Merges};
+use archive::merges::{DayPlan, MergeInput, MergePlan, Merges};
 use archive::store::ArchiveStore;
 use head::ShippedChunks;
 use head::testing::SamplesBySeries;
-use model::{Day, TimeRange};
+use model::TimeRange;
 use promql::source::SampleBlock;
 
 /// An archive, and its compactor.
@@ -32,27 +32,26 @@ impl TestArchive {
     /// Takes the next day out of the inbox, if there is one that is whole.
     pub(crate) async fn merge(&mut self) -> Option<FinishedMerge> {
         let (inbox, merges) = (Inbox::new(self.store.clone()), Merges::new(self.store.clone()));
-        let newest = merges.newest().await.unwrap();
-        let (before, archived) =
-            newest.map_or((0, Day::NONE), |merge| (merge.number, merge.archived));
+        let newest = merges.newest().await.unwrap().unwrap_or_default();
         let mut objects = inbox.list().await.unwrap();
         let shipments: Vec<Shipment> = objects.iter().map(|it| it.shipment.clone()).collect();
-        let next = next_merge(archived, &shipments)?;
+        let next = next_merge(newest.archived, &shipments)?;
         objects.retain(|object| object.shipment.day == next.day);
         let input = |ShipmentObject { path, shipment, .. }: &ShipmentObject| MergeInput {
             path: path.clone(),
             log: shipment.log,
             span: shipment.span,
         };
-        let (number, day, archived) = (before + 1, next.day, next.archived);
+        let archived = next.archived;
         let inputs = objects.iter().map(input).collect();
-        merges.begin(MergePlan { number, day, archived, inputs, ..<_>::default() }).await.unwrap();
+        let plan = DayPlan { archived, inputs, ..DayPlan::new(newest.number + 1, next.day) };
+        merges.begin(MergePlan::Day(plan)).await.unwrap();
         for object in &objects {
             self.take(&inbox, object).await;
         }
         let received = objects.iter().map(|it| (it.shipment.log, it.shipment.span)).collect();
-        let merge = FinishedMerge { number, day, archived, received, ..<_>::default() };
-        let merge = merges.finish(merge).await.unwrap();
+        let step = ArchiveStep::Day(DayStep { archived, received, ..DayStep::new(next.day) });
+        let merge = merges.append(Some(&newest), step).await.unwrap().merge;
         for object in &objects {
             inbox.delete(object).await.unwrap();
         }

@@ -1,7 +1,7 @@
 //! The partitions of a cluster hand their samples over to an archive, whoever leads them, and while one is split; but not
 //! while a node is too old for it.
 
-use archive::hand_over::FinishedMerge;
+use archive::hand_over::ArchiveStep;
 use archive::merges::Merges;
 use head::command::encode_split;
 use head::split::Split;
@@ -244,8 +244,8 @@ async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_hav
     cluster.nodes[2].ingester.set_level(level::NEWEST);
     assert_eq!(first.check_import_level().await, Ok(()));
     assert!(first.meta().group.machine().table().level < level::REACH);
-    let merge = FinishedMerge { reach_ms: NOW_MS, ..FinishedMerge::after(None) };
-    Merges::new(cluster.archive.store.clone()).finish(merge).await.unwrap();
+    let step = ArchiveStep::CatchUp { archived: model::Day::NONE, reach_ms: NOW_MS };
+    Merges::new(cluster.archive.store.clone()).append(None, step).await.unwrap();
     assert_ne!(first.announce_merge(1).await, Ok(true));
     let confirmed = async {
         while first.announce_merge(1).await != Ok(true) {
@@ -272,8 +272,8 @@ async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_hav
 #[ignore = "slow"]
 async fn no_import_is_confirmed_during_a_split_that_the_table_lacks() {
     let mut cluster = Cluster::form().await;
-    let merge = FinishedMerge { reach_ms: NOW_MS, ..FinishedMerge::after(None) };
-    Merges::new(cluster.archive.store.clone()).finish(merge).await.unwrap();
+    let step = ArchiveStep::CatchUp { archived: model::Day::NONE, reach_ms: NOW_MS };
+    Merges::new(cluster.archive.store.clone()).append(None, step).await.unwrap();
     // Leaders neither continue nor end a split whose replicas are newer than their table.
     let replicas = vec![ReplicaLocation { id: 1_000, node: 1 }];
     let split = Split { to: PartitionId(4), replicas, region: Region::default() };

@@ -10,7 +10,7 @@ use ::archive::day_files::{
     DayWriter, delete_files, mark_distributions, mark_rest, replace_rollups,
 };
 use ::archive::delta::{DeltaTable, TableChange, TableOperation};
-use ::archive::hand_over::FinishedMerge;
+use ::archive::hand_over::{ArchiveStep, DayStep, FinishedMerge};
 use ::archive::merges::Merges;
 use ::archive::raw::{
     DayBuffer, DetailedRollups, FileTail, Floats, HistogramRollups, Histograms, LabelColumns,
@@ -94,15 +94,15 @@ impl FilledArchive {
             (of.labels.clone(), samples_of(day, samples))
         });
         self.write::<Histograms>(day, histograms.collect()).await;
-        let finished = FinishedMerge {
-            number: self.merges,
-            day,
-            archived: self.archived,
-            reach_ms: self.reach_ms,
-            is_restoring: self.is_restoring,
-            ..<_>::default()
-        };
-        Merges::new(self.store.clone()).finish(finished).await.unwrap();
+        let mut newest = FinishedMerge::default();
+        newest.number = self.merges - 1;
+        newest.is_restoring = self.is_restoring;
+        let step =
+            DayStep { archived: self.archived, reach_ms: self.reach_ms, ..DayStep::new(day) };
+        Merges::new(self.store.clone())
+            .append(Some(&newest), ArchiveStep::Day(step))
+            .await
+            .unwrap();
     }
 
     /// Rolls the samples that `series` have of `day` up, for all tiers.
