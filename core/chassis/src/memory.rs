@@ -150,8 +150,7 @@ impl ProcessMemory {
     /// The memory that is left until new series are refused.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
-        let free = |it: &Budget| it.series_limit_bytes().saturating_sub(it.resident_bytes());
-        self.0.as_deref().map_or(u64::MAX, free)
+        self.bytes_below(MemoryLevel::Series)
     }
 
     /// The memory that the process may use, or `u64::MAX` if that is not known.
@@ -160,10 +159,11 @@ impl ProcessMemory {
         self.0.as_ref().map_or(u64::MAX, |it| it.usable_bytes.load(Ordering::Relaxed))
     }
 
-    /// Whether resident memory has passed `level`.
+    /// The distance from the resident memory to `level`.
     #[must_use]
-    pub fn is_above(&self, level: MemoryLevel) -> bool {
-        self.0.as_ref().is_some_and(|it| it.resident_bytes() > it.level_bytes(level))
+    pub fn bytes_below(&self, level: MemoryLevel) -> u64 {
+        let below = |it: &Budget| it.level_bytes(level).saturating_sub(it.resident_bytes());
+        self.0.as_deref().map_or(u64::MAX, below)
     }
 
     /// The memory that is available to series later: caches shrink, and queries and leased work end.
@@ -171,7 +171,7 @@ impl ProcessMemory {
     pub fn yielding_bytes(&self) -> u64 {
         let Some(budget) = &self.0 else { return 0 };
         let query_bytes = budget.query_bytes.load(Ordering::Relaxed);
-        model::cache::yielding_bytes() + query_bytes + budget.taken_bytes()
+        model::cache::yielding_bytes() + query_bytes + *budget.leased_bytes.lock()
     }
 
     /// Lets the caches grow into the free memory, or shrinks them before new series are refused.

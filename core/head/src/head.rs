@@ -43,6 +43,8 @@ pub struct Head {
     failure: OnceLock<StorageError>,
     /// Limits the loading of a checkpoint that another replica has sent.
     budget: Option<Arc<dyn LoadBudget>>,
+    /// Whether the budget has ended a reload.
+    has_lacked_memory: AtomicBool,
 }
 
 /// Figures of one head for metrics and gates.
@@ -105,6 +107,7 @@ impl Head {
             is_damaged,
             failure,
             budget,
+            has_lacked_memory: AtomicBool::new(false),
         })
     }
 
@@ -277,6 +280,12 @@ impl Head {
         self.is_damaged.swap(false, Ordering::Relaxed)
     }
 
+    /// Whether a received checkpoint did not fit into memory beside this state.
+    #[must_use]
+    pub fn has_lacked_memory(&self) -> bool {
+        self.has_lacked_memory.load(Ordering::Relaxed)
+    }
+
     /// The digest that was last taken.
     #[must_use]
     pub fn last_digest(&self) -> Option<StateDigest> {
@@ -397,6 +406,8 @@ impl Machine for Head {
         static RELOADING: Mutex<()> = Mutex::new(());
         let _turn = RELOADING.lock();
         let read = State::restore(self.partition, &self.store_as(state_id), self.budget.as_deref());
+        let lacks_memory = matches!(read, Err(HeadError::Storage(StorageError::NoMemory)));
+        self.has_lacked_memory.store(lacks_memory, Ordering::Relaxed);
         let new = read.map_err(|error| match error {
             HeadError::Storage(error) => error,
             HeadError::Damaged { .. } => StorageError::Damaged {

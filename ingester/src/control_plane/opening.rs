@@ -248,16 +248,22 @@ impl Opener {
         let mut opened = futures::future::join_all(here.iter().copied().map(&open_one)).await;
         self.memory.set_concurrent(false);
         for (at, partition) in here.into_iter().enumerate() {
-            if !matches!(opened[at], Err(Error::NoMemory { .. })) {
+            if !lacks_memory(&opened[at]) {
                 continue;
             }
-            warn!(
-                partition = partition.id.0,
-                "memory is short; sealing open chunks to load a partition"
-            );
-            let groups: Vec<_> = opened.iter().flatten().flatten().map(|(_, it)| &**it).collect();
-            Box::pin(memory::make_room(&groups, meta, gate)).await;
-            opened[at] = Box::pin(open_one(partition)).await;
+            if self.memory.has_room_for(partition.id) {
+                opened[at] = Box::pin(open_one(partition)).await;
+            }
+            if lacks_memory(&opened[at]) {
+                warn!(
+                    partition = partition.id.0,
+                    "memory is short; sealing open chunks to load a partition"
+                );
+                let groups: Vec<_> =
+                    opened.iter().flatten().flatten().map(|(_, it)| &**it).collect();
+                Box::pin(memory::make_room(&groups, meta, gate)).await;
+                opened[at] = Box::pin(open_one(partition)).await;
+            }
             if opened[at].is_err() {
                 break;
             }
@@ -374,6 +380,10 @@ impl Opener {
         }
         Ok(())
     }
+}
+
+const fn lacks_memory<T>(opened: &Result<T, Error>) -> bool {
+    matches!(opened, Err(Error::NoMemory { .. }))
 }
 
 pub(crate) async fn run_blocking<T: Send + 'static>(

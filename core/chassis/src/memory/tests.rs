@@ -24,7 +24,7 @@ fn each_level_leaves_room_for_the_next() {
     let fits = |mib| levels.map(|level| memory.lease_up_to(level).cover(mib * MIB).is_ok());
     assert_eq!(fits(30), [false, true, true]);
     assert_eq!(fits(31), [false, false, true]);
-    assert_eq!(levels.map(|level| memory.is_above(level)), [true, false, false]);
+    assert_eq!(levels.map(|level| memory.bytes_below(level) >> 20), [0, 30, 100]);
 }
 
 #[test]
@@ -34,9 +34,8 @@ fn the_memory_of_queries_and_leases_yields_while_they_run() {
     for mib in [10, 40, 20] {
         guard.check(mib * MIB, MIB, || 0).unwrap();
     }
-    let mut lease = memory.lease();
-    lease.cover(10 * MIB).unwrap();
-    assert_eq!(memory.yielding_bytes(), 50 << 20);
+    let lease = memory.try_step(10 * MIB, 200 * MIB).unwrap();
+    assert_eq!(memory.yielding_bytes(), 50 << 20, "a step may never use its allowance");
     drop(guard);
     drop(lease);
     assert_eq!(memory.yielding_bytes(), 0);

@@ -35,6 +35,7 @@ fn an_exhausted_budget_ends_a_restore_and_a_reload_and_the_head_stays_as_it_was(
     switch.0.store(true, Ordering::Relaxed);
     assert!(matches!(restore(), Err(HeadError::Storage(StorageError::NoMemory))));
     assert!(matches!(head.reload(STID), Err(StorageError::NoMemory)));
+    assert!(head.has_lacked_memory());
     assert_eq!(digest(&head), digest(&rig.head));
     switch.0.store(false, Ordering::Relaxed);
     head.reload(STID).unwrap();

@@ -61,7 +61,7 @@ impl Host {
 
     /// Closes a replica that has failed, to be checked and opened again. If it fails again, another one takes its
     /// place, as long as somebody leads the partition: what stops this one may have stopped all others, too. Nor is a
-    /// replica to blame for a full disk.
+    /// replica to blame for a full disk or memory.
     async fn reopen(
         &self,
         table: &Table,
@@ -74,6 +74,7 @@ impl Host {
         self.close_replica(local).await;
         if self.quarantine.stops(id, Instant::now())
             && !self.gate.is_disk_full()
+            && !local.group.machine().has_lacked_memory()
             && let Some(partition) = table.partition(local.id)
             && repair_plan(table, partition, id, &self.opener.last_known_members(id))
                 == RepairPlan::Replace

@@ -1,8 +1,8 @@
 //! Loads partitions within the memory of the process.
 //!
 //! A start loads all partitions at once, until new series would be refused. It then loads the remaining ones one at a time,
-//! up to the ceiling of queries, and has the open chunks of the others sealed before each. So a node needs room for its
-//! series, and for the open chunks of only one partition.
+//! up to the ceiling of queries. If one may not fit, the open chunks of the others are sealed first. So a node needs room for
+//! its series, and for the open chunks of only one partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +12,12 @@ use std::time::Duration;
 use chassis::memory::{MemoryLevel, ProcessMemory, needed_bytes};
 use chassis::{allocator, blocking};
 use consensus::Group;
+use futures::future::join_all;
 use head::{Head, HeadError, LoadBudget};
 use model::PartitionId;
 use model::storage::{StateStore, StorageError};
 use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{error, warn};
 
 use crate::data_path::relief::seal_pages;
@@ -28,8 +29,8 @@ use crate::meta::access::MetaAccess;
 /// The formula of `docs/operations/sizing.md`.
 const BASE_BYTES: u64 = 200 << 20;
 const SERIES_BYTES: u64 = 1_000;
-/// The longest wait for leaders to seal. The next partition may fit without them.
-const SEALING_TIMEOUT: Duration = Duration::from_secs(60);
+/// The longest wait for a partition's next pages to be sealed. It may have no quorum, or a leader that is too old to seal.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Sealing ends at this fraction of the open chunks, because samples that arrive meanwhile open new ones.
 const UNSEALED_DIVISOR: u64 = 16;
@@ -49,7 +50,8 @@ pub(super) struct ReplicaMemory {
 impl LoadBudget for ReplicaMemory {
     fn is_exhausted(&self) -> bool {
         let is_concurrent = self.is_concurrent.load(Ordering::Relaxed);
-        self.memory.is_above(if is_concurrent { MemoryLevel::Series } else { MemoryLevel::Queries })
+        let level = if is_concurrent { MemoryLevel::Series } else { MemoryLevel::Queries };
+        self.memory.bytes_below(level) == 0
     }
 }
 
@@ -60,6 +62,12 @@ impl ReplicaMemory {
 
     pub(super) fn set_concurrent(&self, is_concurrent: bool) {
         self.is_concurrent.store(is_concurrent, Ordering::Relaxed);
+    }
+
+    /// Whether a partition whose loading was canceled is expected to fit now.
+    pub(super) fn has_room_for(&self, partition: PartitionId) -> bool {
+        let series = self.series.lock().get(&partition).copied().unwrap_or_default();
+        self.memory.bytes_below(MemoryLevel::Queries) >= series * SERIES_BYTES
     }
 
     /// Loads the checkpoint of a partition. It blocks.
@@ -101,29 +109,32 @@ impl ReplicaMemory {
 
 /// Has the open chunks of `groups` sealed, by this node or by the leaders to which it reports short memory.
 pub(super) async fn make_room(groups: &[&Group<Head>], meta: &MetaAccess, gate: &Gate) {
-    let may_seal = meta.group.machine().stored_level() >= level::EVICTION;
-    gate.note_forecast(Forecast::TOO_LARGE);
-    let sealing = async {
-        for group in groups.iter().filter(|_| may_seal) {
-            await_sealed(group).await;
-        }
-    };
-    if timeout(SEALING_TIMEOUT, sealing).await.is_err() {
-        warn!("no leader has sealed the open chunks in time; loading the next partition anyway");
+    if meta.group.machine().stored_level() < level::EVICTION {
+        return;
     }
+    gate.note_forecast(Forecast::TOO_LARGE);
+    join_all(groups.iter().map(|group| await_sealed(group))).await;
     gate.note_forecast(Forecast::default());
     blocking::run(allocator::purge).await.ok();
 }
 
 async fn await_sealed(group: &Group<Head>) {
     let mut first_bytes = None;
-    loop {
+    let mut least_bytes = u64::MAX;
+    let mut deadline = Instant::now();
+    while group.failure().is_none() {
         let pages = group.machine().fullest_pages();
         let bytes: u64 = pages.iter().map(|(_, bytes)| bytes).sum();
         if bytes <= FULLEST_BYTES_MIN.max(*first_bytes.get_or_insert(bytes) / UNSEALED_DIVISOR) {
             return;
         }
-        if !group.leads() || !seal_pages(group, pages).await {
+        if bytes < least_bytes {
+            least_bytes = bytes;
+            deadline = Instant::now() + PROGRESS_TIMEOUT;
+        } else if Instant::now() >= deadline {
+            return warn!(group = %group.id(), "no leader seals the open chunks; continuing without that");
+        }
+        if !group.leads() || timeout_at(deadline, seal_pages(group, pages)).await != Ok(true) {
             sleep(POLL_INTERVAL).await;
         }
     }

@@ -8,6 +8,7 @@ mod ha_pairs;
 mod hand_over;
 mod lonely;
 mod lost;
+mod memory;
 mod moves;
 mod quiet;
 mod reads;
@@ -24,6 +25,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 
 use bytes::Bytes;
+use chassis::memory::ProcessMemory;
 use chassis::{Context, Readiness};
 use cluster::{FrameBuilder, FrameRef};
 use head::testing::{digest, metric_of};
@@ -93,8 +95,12 @@ impl Measure for Volume {
 
 impl Node {
     async fn start(folder: &Path, cluster: ClusterConfig) -> Self {
+        Self::start_within(folder, cluster, ProcessMemory::default()).await
+    }
+
+    async fn start_within(folder: &Path, cluster: ClusterConfig, memory: ProcessMemory) -> Self {
         let clock = Arc::new(ManualClock::new(NOW_MS));
-        let context = Context::new(Arc::<ManualClock>::clone(&clock));
+        let context = Context { memory, ..Context::new(Arc::<ManualClock>::clone(&clock)) };
         // Longer than any test: what was logged since the start is still in the log.
         let checkpoint_interval_ms = 600_000;
         let config = Config { partitions: 4, checkpoint_interval_ms, cluster, ..Config::default() };

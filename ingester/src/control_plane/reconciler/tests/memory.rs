@@ -1,0 +1,109 @@
+//! A follower whose checkpoints do not fit into its memory at first.
+
+use std::sync::atomic::AtomicU64;
+
+use super::*;
+
+const LIMIT_BYTES: u64 = 17 << 20;
+const SERIES: u32 = 4_000;
+
+struct Trio {
+    folders: Vec<TempDir>,
+    peers: Vec<String>,
+    nodes: Vec<Node>,
+}
+
+impl Trio {
+    async fn form() -> Self {
+        let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+        let peers = free_addresses(3);
+        let start = |at: usize| Node::start(folders[at].path(), Node::settings(&peers, &peers[at]));
+        let nodes = futures::future::join_all((0..3).map(start)).await;
+        until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
+        Self { folders, peers, nodes }
+    }
+
+    /// Gives a partition 3 MB of open chunks.
+    async fn fill(&self, partition: usize) {
+        let routes = self.nodes[0].ingester.routes().current();
+        let route = &routes.partitions[partition];
+        let mut builder = FrameBuilder::default();
+        builder.start(&TenantId::anonymous());
+        for series in 0..SERIES {
+            let new = builder.add_series(metric_of(&routes.regions, route.id, series).encoded());
+            for tick in 0..100 {
+                let noise = f64::from(series * 100 + tick).sqrt();
+                builder.push(FrameRef::New(new), NOW_MS - 100 + i64::from(tick), noise);
+            }
+        }
+        let frame = builder.finish();
+        for node in self.nodes.iter().cycle().take(1_000) {
+            let service = node.ingester.service();
+            if service.append(routes.destination(route), frame.clone()).await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        panic!("no node takes the samples of partition {partition}");
+    }
+
+    async fn checkpoint(&self) {
+        for local in self.nodes.iter().flat_map(|node| node.ingester.partitions()) {
+            local.group.checkpoint().await.unwrap();
+        }
+    }
+
+    async fn start_last(&mut self, resident_bytes: fn() -> Option<u64>) {
+        let memory = ProcessMemory::measured_by(LIMIT_BYTES, resident_bytes);
+        let settings = Node::settings(&self.peers, &self.peers[2]);
+        self.nodes.push(Node::start_within(self.folders[2].path(), settings, memory).await);
+    }
+
+    async fn stop(self) {
+        futures::future::join_all(self.nodes.into_iter().map(Node::stop)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_follower_that_starts_too_full_has_the_leader_seal_before_it_loads_the_next_partition() {
+    let mut trio = Trio::form().await;
+    trio.fill(0).await;
+    trio.fill(1).await;
+    all_agree(&trio.nodes).await;
+    trio.checkpoint().await;
+    trio.nodes.pop().unwrap().stop().await;
+    let open_bytes = |node: &Node| {
+        node.ingester.partitions()[0].group.machine().open_chunks(usize::MAX).floats.bytes
+    };
+    let before = open_bytes(&trio.nodes[0]);
+
+    trio.start_last(|| Some(LIMIT_BYTES - 1)).await;
+    assert!(open_bytes(&trio.nodes[2]) < before * 3 / 4, "{before}");
+    all_agree(&trio.nodes).await;
+    assert_eq!(trio.nodes[2].samples(), [400_000, 400_000, 0, 0]);
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_snapshot_that_does_not_fit_closes_its_replica_until_there_is_memory() {
+    static RESIDENT_BYTES: AtomicU64 = AtomicU64::new(LIMIT_BYTES);
+    let mut trio = Trio::form().await;
+    let replica = trio.nodes[2].ingester.partitions()[0].group.id();
+    trio.nodes.pop().unwrap().stop().await;
+    trio.fill(0).await;
+    for series in SERIES..SERIES + 3 {
+        write(&trio.nodes, series).await;
+        trio.checkpoint().await;
+    }
+
+    trio.start_last(|| Some(RESIDENT_BYTES.load(Ordering::Relaxed))).await;
+    until("a closed replica", || trio.nodes[2].ingester.partitions().len() == 3).await;
+    write(&trio.nodes, SERIES + 3).await;
+    RESIDENT_BYTES.store(0, Ordering::Relaxed);
+    all_agree(&trio.nodes).await;
+    assert_eq!(trio.nodes[2].ingester.partitions()[0].group.id(), replica);
+    assert_eq!(trio.nodes[2].samples(), [400_004, 4, 4, 4]);
+    trio.stop().await;
+}
