@@ -2465,6 +2465,7 @@ components:
         cluster: { type: string, description: The cluster ID. }
         node: { type: integer, description: The node that responded. }
         level: { type: integer, description: The feature level that all nodes support. }
+        oldest_version: { type: string, description: The oldest version to which the cluster can be downgraded. }
         replication_factor: { type: integer }
         scales: { type: boolean, description: Whether partitions are split and balanced automatically. }
         nodes: { type: array, items: { $ref: "#/components/schemas/Node" } }

@@ -83,6 +83,15 @@ pub(crate) const PARTITION_RECOVERY: u32 = 17;
 /// The level of this version.
 pub(crate) const NEWEST: u32 = PARTITION_RECOVERY;
 
+/// The released versions with their levels, oldest first. A version without a new level is not listed.
+const VERSIONS: [(&str, u32); 5] =
+    [("0.1.0", 2), ("0.2.0", 9), ("0.3.0", 15), ("0.4.0", 16), ("0.5.0", 17)];
+
+/// The oldest version that can run a cluster which has used `level`. `None` if no released one can.
+pub(crate) fn oldest_version(level: u32) -> Option<&'static str> {
+    VERSIONS.iter().find(|(_, known)| *known >= level).map(|(version, _)| *version)
+}
+
 /// A node has no place in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -110,4 +119,26 @@ pub(crate) enum NotRaised {
 /// The level at the end of a record, where versions that are older than levels wrote none.
 pub(crate) fn take(fields: &mut FieldReader<'_>) -> Result<u32, CodecError> {
     if fields.0.is_empty() { Ok(FIRST) } else { fields.u32() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_version_is_that_of_the_manual() {
+        let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations/upgrade.md");
+        let manual = std::fs::read_to_string(manual).unwrap();
+        let row = |name: &str| {
+            let line = manual.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            line.split('|').map(str::trim).filter(|cell| !cell.is_empty())
+        };
+        let mut above = 0;
+        for (version, level) in row("| Version |").zip(row("| Level |")) {
+            let level: u32 = level.parse().unwrap();
+            assert!((above + 1..=level).all(|it| oldest_version(it) == Some(version)), "{version}");
+            above = level;
+        }
+        assert_eq!(oldest_version(above + 1), None);
+    }
 }

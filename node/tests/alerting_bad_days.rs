@@ -371,6 +371,21 @@ fn an_invalid_alertmanager_file_stops_the_start_unless_the_cluster_has_a_valid_o
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_missing_secret_file_is_a_problem_before_any_alert_and_until_it_is_provided() {
+    let site = Site::new();
+    site.write_alertmanager(
+        "{receiver: chat, matchers: [team=a]}",
+        "{name: unused, webhook_configs: [{url_file: other-url}]}, {name: chat, webhook_configs: [{url_file: chat-url}]}",
+    );
+    let mut node = site.node();
+    node.start();
+    await_problem(&node, r#"receiver "chat" cannot send notifications: webhook_configs.url_file"#);
+    site.write("chat-url", &site.sink.url);
+    node.await_status("all is well");
+}
+
+#[test]
 fn a_bad_template_costs_only_its_receiver_and_shows_in_the_status() {
     let site = Site::new();
     site.write_alert("Always");

@@ -25,6 +25,7 @@ use alerting::template::{NotificationScope, Template, TemplateSet};
 use bytes::Bytes;
 use chassis::Context;
 use cluster::records::UNCONFIGURED_RECORD;
+use config::referenced_files::ReferencedFile;
 use model::Labels;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -54,6 +55,8 @@ pub struct AlertmanagerFile {
     pub templates: TemplateFiles,
     /// Settings that are valid, but may not work as intended.
     warnings: Vec<String>,
+    /// The files of the receivers that a route uses, each with the name of its receiver.
+    pub(crate) secret_files: Vec<(String, ReferencedFile)>,
 }
 
 /// The value of a record `unit/notify/TENANT`.
@@ -91,6 +94,18 @@ pub(crate) struct Routing {
     external_url: String,
 }
 
+fn secret_files(config: &AlertmanagerConfig) -> Vec<(String, ReferencedFile)> {
+    let routes = RouteTree::new(&config.route);
+    let mut files = Vec::new();
+    for receiver in &config.receivers {
+        if routes.nodes().iter().any(|route| *route.receiver == *receiver.name) {
+            let named = ReferencedFile::all_in(&serde_json::to_value(receiver).unwrap_or_default());
+            files.extend(named.into_iter().map(|file| (receiver.name.to_string(), file)));
+        }
+    }
+    files
+}
+
 impl AlertmanagerFile {
     /// Reads the file at `path`, and what it names. This blocks.
     ///
@@ -107,8 +122,13 @@ impl AlertmanagerFile {
     pub fn from_text(name: String, text: String) -> Result<Self, String> {
         let config = AlertmanagerConfig::read(&name, &text);
         let config = config.map_err(|mistake| mistake.to_string())?;
-        let (templates, warnings) = (TemplateFiles::read(&config), config.warnings().to_vec());
-        let file = Self { path: name, text, templates, warnings };
+        let file = Self {
+            path: name,
+            text,
+            templates: TemplateFiles::read(&config),
+            warnings: config.warnings().to_vec(),
+            secret_files: secret_files(&config),
+        };
         Routing::new(file.record(&Labels::empty()), &Services::unreachable(Context::system()))?;
         Ok(file)
     }

@@ -25,6 +25,7 @@ mod state;
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::closed_days::{ClosedSpan, Closing};
 use object_store::ObjectMeta;
@@ -41,7 +42,7 @@ pub use self::secrets::{SecretsError, SecretsKey};
 pub use self::state::{ClusterState, SECRET_PREFIX, StateVersion, StoredState};
 use crate::error::ArchiveError;
 use crate::hand_over::Shipment;
-use crate::inbox::{Inbox, ShipmentFile, ShipmentObject};
+use crate::inbox::{Inbox, ShipmentFile, ShipmentObject, ShipmentWriter};
 use crate::store::ArchiveStore;
 
 const FOLDER: &str = "copies";
@@ -53,6 +54,7 @@ const REQUESTS_AT_ONCE: usize = 16;
 #[derive(Debug, Clone)]
 pub struct RecoveryCopies {
     store: ArchiveStore,
+    reads_back: bool,
 }
 
 /// An object with samples.
@@ -93,7 +95,30 @@ impl RecoveryCopies {
     /// The copies in `store`.
     #[must_use]
     pub const fn new(store: ArchiveStore) -> Self {
-        Self { store }
+        Self { store, reads_back: true }
+    }
+
+    /// Sets whether each new object is read back once, which is the default. A copy fails if the store has changed one.
+    #[must_use]
+    pub fn with_read_back(&self, reads_back: bool) -> Self {
+        Self { reads_back, ..self.clone() }
+    }
+
+    /// Stores an object with samples.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn finish(&self, writer: ShipmentWriter) -> Result<ShipmentObject, ArchiveError> {
+        writer.finish_with(self.reads_back).await
+    }
+
+    /// Creates a manifest or a copy of the state. Returns `false` if it exists. Readers skip one that the store has changed.
+    async fn create(&self, path: &Path, object: Bytes) -> Result<bool, ArchiveError> {
+        let is_created = self.store.create(path, object.clone().into()).await?;
+        if is_created && self.reads_back && self.store.get(path).await? != object {
+            return Err(ArchiveError::changed_by_store(path));
+        }
+        Ok(is_created)
     }
 
     /// All copies of samples, of all lineages.

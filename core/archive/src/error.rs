@@ -64,6 +64,12 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
+    /// An object that was read back has other bytes than were written.
+    pub(crate) fn changed_by_store(path: &Path) -> Self {
+        let reason = "the store returns other bytes than it was given".to_owned();
+        Self::Damaged { object: path.clone(), reason }
+    }
+
     /// Whether the object itself is bad, and will be at every try.
     #[must_use]
     pub const fn is_damage(&self) -> bool {

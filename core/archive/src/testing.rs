@@ -7,7 +7,7 @@ mod simulated;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -56,6 +56,8 @@ struct Objects {
     written: Mutex<BTreeMap<Path, Duration>>,
     /// Requests that are still answered.
     answers: AtomicU64,
+    /// Whether it changes a byte of each object that is put.
+    corrupts: AtomicBool,
 }
 
 impl TestStore {
@@ -85,6 +87,11 @@ impl TestStore {
         self.cut_off_after(u64::MAX);
     }
 
+    /// Sets whether the store changes a byte of each new object, without an error.
+    pub fn set_corrupting(&self, corrupts: bool) {
+        self.0.corrupts.store(corrupts, Ordering::SeqCst);
+    }
+
     /// Moves the store's clock on.
     pub fn advance(&self, by: Duration) {
         *lock(&self.0.ahead) += by;
@@ -111,11 +118,7 @@ impl TestStore {
     /// # Panics
     /// When there is none.
     pub async fn damage(&self, path: &Path) {
-        let object = self.0.memory.get(path).await.expect("it is there").bytes();
-        let mut bytes = object.await.expect("memory has it").to_vec();
-        let middle = bytes.len() / 2;
-        bytes[middle] ^= 1;
-        self.0.memory.put(path, bytes.into()).await.expect("memory takes it");
+        self.0.damage(path).await.expect("it is there");
     }
 }
 
@@ -130,6 +133,7 @@ impl Default for Objects {
             ahead: Mutex::default(),
             written: Mutex::default(),
             answers: AtomicU64::new(u64::MAX),
+            corrupts: AtomicBool::new(false),
         }
     }
 }
@@ -141,6 +145,13 @@ impl Objects {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::Generic { store: "test", source: "it was cut off".into() }),
         }
+    }
+
+    async fn damage(&self, path: &Path) -> Result<()> {
+        let mut bytes = self.memory.get(path).await?.bytes().await?.to_vec();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        self.memory.put(path, bytes.into()).await.map(drop)
     }
 
     fn date(&self, mut object: ObjectMeta) -> ObjectMeta {
@@ -166,6 +177,9 @@ impl ObjectStore for Objects {
     ) -> Result<PutResult> {
         self.answer()?;
         let result = self.memory.put_opts(location, payload, options).await?;
+        if self.corrupts.load(Ordering::SeqCst) {
+            self.damage(location).await?;
+        }
         let ahead = *lock(&self.ahead);
         lock(&self.written).insert(location.clone(), ahead);
         Ok(result)

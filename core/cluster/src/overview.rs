@@ -31,6 +31,9 @@ pub struct Overview {
     /// The feature level that all nodes have: what needs a higher one is refused.
     #[serde(default = "first_level")]
     pub level: u32,
+    /// The oldest version to which the cluster can be downgraded. Versions up to 0.5.0 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_version: Option<String>,
     /// How many replicas a partition should have.
     pub replication_factor: u16,
     /// Whether partitions are split and balanced automatically.

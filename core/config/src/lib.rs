@@ -41,6 +41,7 @@ pub mod mistake;
 mod named;
 mod outline;
 mod range;
+pub mod referenced_files;
 mod retention;
 pub mod scrape_job;
 pub mod sections;

@@ -100,6 +100,7 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
         cluster,
         node,
         level,
+        oldest_version: level::oldest_version(table.level).map(str::to_owned),
         replication_factor: table.replication,
         scales: table.scales(),
         nodes,

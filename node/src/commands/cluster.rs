@@ -233,6 +233,7 @@ mod tests {
             cluster: "7e0c".to_owned(),
             node: 1,
             level: 2,
+            oldest_version: None,
             replication_factor: 3,
             scales: false,
             nodes: Vec::new(),

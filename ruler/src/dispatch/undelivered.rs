@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use alerting::config::AlertmanagerConfig;
 use alerting::outage::is_watchdog;
+use chassis::blocking;
 use chassis::problems::{ProblemKind, with_tenants};
 use model::TenantId;
 use parking_lot::Mutex;
@@ -65,7 +66,8 @@ impl Dispatcher {
         let problem = self.context.problems.handle(ProblemKind::NotificationsUndelivered);
         loop {
             self.context.tasks.ticker().next(INTERVAL).await;
-            let own = self.undelivered_of_operator(&alertmanagers);
+            let unreadable = self.unreadable_secret().await;
+            let own = unreadable.or_else(|| self.undelivered_of_operator(&alertmanagers));
             let mut others: Vec<TenantId> =
                 self.store.tenants().iter().map(|it| it.id.clone()).collect();
             others.retain(|id| self.undelivered_of_tenant(id, &alertmanagers).is_some());
@@ -102,6 +104,21 @@ impl Dispatcher {
         let now_ms = self.now_ms();
         let is_any_firing = alerts.alerts().any(|held| !held.alert.is_resolved_at(now_ms));
         is_any_firing.then_some(TENANT_UNDELIVERED)
+    }
+
+    /// Secrets are read for each notification, so a missing file would otherwise show only when an alert fires.
+    async fn unreadable_secret(&self) -> Option<String> {
+        let file = self.settings.borrow().alertmanager_file.clone();
+        let file = file.filter(|file| !file.secret_files.is_empty())?;
+        let find = move || {
+            file.secret_files.iter().find_map(|(receiver, secret)| {
+                let error = secret.check().err()?;
+                Some(format!(
+                    "receiver {receiver:?} cannot send notifications: {error}; provide the file"
+                ))
+            })
+        };
+        blocking::run(find).await.ok().flatten()
     }
 
     fn undelivered_of_operator(&self, alertmanagers: &AlertmanagerQueues) -> Option<String> {

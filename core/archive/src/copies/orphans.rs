@@ -75,7 +75,7 @@ impl RecoveryCopies {
     async fn orphan(&self, log: PartitionLog) -> Result<(), Failure> {
         for _ in 0..ATTEMPTS_MAX {
             let Some(manifest) = self.directory(log).await?.orphaned(log) else { return Ok(()) };
-            if self.store.create(&manifest.path(), manifest.encode()?.into()).await? {
+            if self.create(&manifest.path(), manifest.encode()?.into()).await? {
                 return Ok(());
             }
         }

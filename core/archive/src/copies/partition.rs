@@ -232,7 +232,7 @@ impl RecoveryCopies {
     pub async fn prepare(&self, log: PartitionLog) -> Result<CopyDirectory, ArchiveError> {
         let mut directory = self.directory(log).await?;
         if let Some(manifest) = directory.repaired(log) {
-            self.store.create(&manifest.path(), manifest.encode()?.into()).await?;
+            self.create(&manifest.path(), manifest.encode()?.into()).await?;
             directory = self.directory(log).await?;
         }
         self.try_delete(directory.obsolete()).await;
@@ -267,7 +267,7 @@ impl RecoveryCopies {
         if from == 0 {
             manifest.base = (manifest.number, manifest.entry);
         }
-        self.store.create(&manifest.path(), manifest.encode()?.into()).await
+        self.create(&manifest.path(), manifest.encode()?.into()).await
     }
 
     pub(super) async fn directory(&self, log: PartitionLog) -> Result<CopyDirectory, ArchiveError> {

@@ -142,7 +142,7 @@ impl RecoveryCopies {
         let name = path.clone();
         let object = spawn_blocking(move || state.encode(&name, key.as_ref())).await??;
         let bytes = object.len() as u64;
-        if !self.store.create(&path, object.into()).await? {
+        if !self.create(&path, object.into()).await? {
             return Ok(None);
         }
         older.truncate(older.len().saturating_sub(FALLBACKS));

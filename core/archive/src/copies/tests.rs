@@ -33,6 +33,10 @@ impl Leader {
 
     /// Writes the objects of a copy.
     async fn begin(&self, entry: u64) -> CopyPlan {
+        self.try_begin(entry).await.unwrap()
+    }
+
+    async fn try_begin(&self, entry: u64) -> Result<CopyPlan, ArchiveError> {
         let archived = ArchivedClosings::new(self.log, &self.closed, &self.inbox, i64::MIN);
         let heirs = self.copies.region_copied_by([PartitionId(4)].into(), self.log).await.unwrap();
         let directory = self.copies.prepare(self.log).await.unwrap();
@@ -49,9 +53,9 @@ impl Leader {
             );
         }
         for writer in buffer.encode(&self.copies, &plan, range).unwrap() {
-            plan.manifest.add(writer.finish().await.unwrap().path);
+            plan.manifest.add(self.copies.finish(writer).await?.path);
         }
-        plan
+        Ok(plan)
     }
 
     /// Copies twice, which deletes what is obsolete. Returns the entries of the partition's objects.
@@ -314,6 +318,36 @@ fn state(taken_ms: i64) -> ClusterState {
         taken_ms,
         ..ClusterState::default()
     }
+}
+
+#[tokio::test]
+async fn a_copy_that_the_store_corrupts_fails_and_supersedes_nothing() {
+    let store = TestStore::default();
+    let leader = Leader::new(&store);
+    let write_state = async |copies: &RecoveryCopies, taken_ms| {
+        copies.write_state(copies.next_state(0).await.unwrap(), state(taken_ms), None).await
+    };
+    leader.copy(5).await;
+    write_state(&leader.copies, 1).await.unwrap();
+    let before = leader.inventory().await;
+
+    store.set_corrupting(true);
+    assert!(leader.try_begin(9).await.unwrap_err().is_damage());
+    assert!(leader.inventory().await.objects.iter().all(|it| before.objects.contains(it)));
+    store.set_corrupting(false);
+    let plan = leader.begin(9).await;
+    store.set_corrupting(true);
+    assert!(leader.copies.commit(plan).await.unwrap_err().is_damage());
+    for taken_ms in 2..10 {
+        assert!(write_state(&leader.copies, taken_ms).await.is_err());
+    }
+    assert_eq!(leader.inventory().await.manifests, before.manifests);
+    assert_eq!(leader.copies.newest_state().await.unwrap().unwrap().state.taken_ms, 1);
+    assert!(write_state(&leader.copies.with_read_back(false), 10).await.is_ok());
+
+    store.set_corrupting(false);
+    leader.copy(9).await;
+    assert_eq!(leader.inventory().await.manifests[0].entry, 9);
 }
 
 #[test]

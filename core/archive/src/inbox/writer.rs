@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use arrow_array::ArrayRef;
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use model::{Labels, TenantId};
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStoreExt as _};
+use object_store::{MultipartUpload, ObjectMeta, ObjectStoreExt as _};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::{ArrowRowGroupWriterFactory, compute_leaves};
 use parquet::errors::ParquetError;
@@ -43,8 +44,10 @@ pub struct ShipmentWriter {
     tenants: Vec<(TenantId, usize)>,
     /// Takes the parts of an object that is larger than one.
     upload: Option<Box<dyn MultipartUpload>>,
-    /// Bytes of them.
+    /// The size of these parts.
     sent: usize,
+    /// The CRC-32C of all bytes that were sent.
+    sent_crc: u32,
     has_blocks: bool,
     deletes_version: u64,
 }
@@ -73,6 +76,7 @@ impl ShipmentWriter {
             tenants,
             upload,
             sent: 0,
+            sent_crc: 0,
             has_blocks: false,
             deletes_version: 0,
         })
@@ -202,6 +206,7 @@ impl ShipmentWriter {
                 }
             };
             self.sent += part.len();
+            self.sent_crc = crc32c::crc32c_append(self.sent_crc, &part);
             upload.put_part(part.into()).await.map_err(&failed)?;
         }
         Ok(())
@@ -212,12 +217,22 @@ impl ShipmentWriter {
     /// # Errors
     /// When the store does not take it. It may be there all the same.
     #[chassis::boxed]
-    pub async fn finish(mut self) -> Result<ShipmentObject, ArchiveError> {
+    pub async fn finish(self) -> Result<ShipmentObject, ArchiveError> {
+        self.finish_with(false).await
+    }
+
+    /// As [`Self::finish`]. If it `reads_back`, an object that differs from what was sent is deleted, and is an error.
+    #[chassis::boxed]
+    pub(crate) async fn finish_with(
+        mut self,
+        reads_back: bool,
+    ) -> Result<ShipmentObject, ArchiveError> {
         self.end_row_group()?;
         let end = self.end().map_err(|error| ArchiveError::unwritten(&self.path, error))?;
         let (objects, failed) =
             (Arc::clone(self.store.objects()), ArchiveError::store("write", &self.path));
         if self.upload.is_none() && end.len() <= PART_BYTES {
+            self.sent_crc = crc32c::crc32c(&end);
             objects.put(&self.path, end.into()).await.map_err(&failed)?;
         } else if let Err(error) = self.send(end).await {
             self.abandon().await;
@@ -227,10 +242,30 @@ impl ShipmentWriter {
             upload.complete().await.map_err(&failed)?;
         }
         // Its age is the store's to tell, as for everybody who lists it.
-        let meta = objects.head(&self.path).await.map_err(failed)?;
+        let meta = match reads_back {
+            true => Self::read_back(&self.store, &self.path, self.sent_crc).await?,
+            false => objects.head(&self.path).await.map_err(failed)?,
+        };
         let written_ms = meta.last_modified.timestamp_millis();
         let Self { path, shipment, .. } = self;
         Ok(ShipmentObject { path, bytes: meta.size, written_ms, shipment })
+    }
+
+    async fn read_back(
+        store: &ArchiveStore,
+        path: &Path,
+        sent_crc: u32,
+    ) -> Result<ObjectMeta, ArchiveError> {
+        let failed = ArchiveError::store("read", path);
+        let object = store.objects().get(path).await.map_err(&failed)?;
+        let meta = object.meta.clone();
+        let add = async |crc, bytes: Bytes| Ok(crc32c::crc32c_append(crc, &bytes));
+        if object.into_stream().try_fold(0, add).await.map_err(&failed)? == sent_crc {
+            return Ok(meta);
+        }
+        // If it stays, the next copy deletes it.
+        store.delete(path).await.ok();
+        Err(ArchiveError::changed_by_store(path))
     }
 
     /// Writes the tail, whose checksum covers the name, too. Returns all that was not sent before.

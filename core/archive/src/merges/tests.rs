@@ -173,3 +173,30 @@ fn records_of_purges_have_format_3_and_so_do_all_later_ones() {
     assert_eq!(done.encode(&path_of::<FinishedMerge>(9)).unwrap(), golden);
     assert_eq!(done.apply(ArchiveStep::AnnounceGaps).purge, Some(step));
 }
+
+#[test]
+fn imported_and_recovered_days_have_the_keys_of_the_golden_records() {
+    let text = |object: Vec<u8>| String::from_utf8(object).unwrap();
+    let path = Path::from("record");
+    let plan: MergePlan = read(8, include_bytes!("golden/00000000000000000008.json"));
+    let done: FinishedMerge = read(8, include_bytes!("golden/00000000000000000008.done"));
+    let recovered = vec![Path::from("copies/a.parquet")];
+    let day_plan = DayPlan { recovered: recovered.clone(), ..DayPlan::new(8, plan.day()) };
+    let merged = Merged::of_day(plan.day(), Vec::new(), recovered);
+    let day_done = FinishedMerge { merged, ..done.clone() };
+    for (object, expected) in [
+        (plan.encode(&path), r#""inputs":[],"imports":[{"tenant":"a","id":"0f"}]}"#),
+        (
+            MergePlan::Day(day_plan).encode(&path),
+            r#""inputs":[],"recovered":["copies/a.parquet"]}"#,
+        ),
+        (
+            done.encode(&path),
+            r#"true,"imported":[{"tenant":"a","id":"0f","taken":3,"dropped":2,"expired":1,"error":"damaged"}]}"#,
+        ),
+        (day_done.encode(&path), r#""restoring":true,"recovered":["copies/a.parquet"]}"#),
+    ] {
+        let object = text(object.unwrap());
+        assert!(object.starts_with(r#"{"format":2,"#) && object.contains(expected), "{object}");
+    }
+}

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use archive::copies::RecoveryCopies;
 use archive::leases::POLL_INTERVAL;
 use chassis::{Backoff, jitter};
 use cluster::overview::LeaseState;
@@ -48,6 +49,11 @@ pub(super) enum CopyRole {
 pub(crate) struct LedPartitions(BTreeMap<PartitionId, CopyRole>);
 
 impl CopyRole {
+    /// The copies to write to. A stopping node has no time to read its copy back, or to repeat it.
+    pub(super) fn target(self, copies: &RecoveryCopies) -> RecoveryCopies {
+        copies.with_read_back(self == Self::Leader)
+    }
+
     /// What must not change during a copy.
     pub(super) fn view(self, archiver: &Archiver, local: &LocalPartition) -> Option<LeaderView> {
         match self {

@@ -108,6 +108,7 @@ impl Copier {
         let lease = archiver.node.context.memory.step(COPY_BYTES_MIN, CopyBuffer::BYTES_MAX).await;
         pass.buffer.limit_to(lease.bytes());
         let deletes_version = pass.deletes_version;
+        let target = role.target(&self.copies);
         let cache = loop {
             let stepped = blocking::run(move || pass.step().map(|writers| (pass, writers))).await;
             let writers;
@@ -117,7 +118,7 @@ impl Copier {
                 return Ok(false);
             }
             for writer in writers {
-                let object = writer.with_deletes_version(deletes_version).finish().await?;
+                let object = target.finish(writer.with_deletes_version(deletes_version)).await?;
                 self.status.add_bytes(object.bytes);
                 pass.plan.manifest.add(object.path);
             }
@@ -126,7 +127,7 @@ impl Copier {
             }
         };
         let (entry, has_orphans) = (pass.plan.manifest.entry, pass.plan.manifest.has_orphans());
-        let mut is_committed = self.copies.commit(pass.plan).await?;
+        let mut is_committed = target.commit(pass.plan).await?;
         if is_committed && role != CopyRole::Leader {
             // Other nodes may have used this number and deleted its manifest since. No later copy would make up for that.
             is_committed = self.copies.prepare(view.log).await?.entry() >= Some(entry);

@@ -35,6 +35,15 @@ pub(super) struct LogPosition {
     revision: u64,
 }
 
+/// A copy of the state that is about to be written.
+#[derive(Debug)]
+struct StateCopy {
+    role: CopyRole,
+    view: LeaderView,
+    version: StateVersion,
+    taken_ms: i64,
+}
+
 /// The last copy of the state, and what has changed since.
 #[derive(Debug)]
 pub(super) struct CopiedState {
@@ -113,7 +122,12 @@ impl Copier {
         let Some(taken_ms) = CopyRole::Leader.complete_until_ms(archiver, local, None).await else {
             return Ok(None);
         };
-        self.write_state(archiver, local, view, version, taken_ms).await
+        self.write_state(
+            archiver,
+            local,
+            StateCopy { role: CopyRole::Leader, view, version, taken_ms },
+        )
+        .await
     }
 
     /// As [`Self::copy_state`], for a replica that has stopped. Returns whether the store has its state or a newer one.
@@ -135,7 +149,10 @@ impl Copier {
         }
         let taken_ms = role.complete_until_ms(archiver, local, stored.map(|it| it.taken_ms)).await;
         let Some(taken_ms) = taken_ms else { return Ok(false) };
-        Ok(self.write_state(archiver, local, view, version, taken_ms).await?.is_some())
+        Ok(self
+            .write_state(archiver, local, StateCopy { role, view, version, taken_ms })
+            .await?
+            .is_some())
     }
 
     /// Whether anything but heartbeats and usage has changed since this node has copied the state; `None` if it has not.
@@ -148,9 +165,7 @@ impl Copier {
         &self,
         archiver: &Archiver,
         local: &LocalPartition,
-        view: LeaderView,
-        version: StateVersion,
-        taken_ms: i64,
+        StateCopy { role, view, version, taken_ms }: StateCopy,
     ) -> Result<Option<CopiedState>, Failure> {
         archiver.check_unread_secrets(local)?;
         let at = Instant::now();
@@ -178,7 +193,7 @@ impl Copier {
             revision: Some(revision),
             replicas,
         };
-        let Some(bytes) = self.copies.write_state(version, state, key).await? else {
+        let Some(bytes) = role.target(&self.copies).write_state(version, state, key).await? else {
             return Ok(None);
         };
         *self.written_state.lock() = Some(LogPosition { term: view.term, revision });

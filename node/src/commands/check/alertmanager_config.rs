@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use alerting::config::AlertmanagerConfig;
 use alerting::template_report::TemplateReport;
 use anyhow::bail;
+use config::referenced_files::unreadable_files;
 use ruler::AlertmanagerFile;
 
-use super::clients::unreadable_files;
 use crate::commands::output::print;
 
 /// Checks every file, so that one mistake does not hide the next file's.

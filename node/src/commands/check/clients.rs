@@ -1,13 +1,11 @@
 //! Checks the HTTP clients of a configuration, and the files that they read only when they send a request.
-//!
-//! Sections are walked in their serialized form, so that every kind of discovery and receiver is covered without a list.
 
-use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 
 use chassis::Context;
 use client::HttpClient;
 use config::ConfigFile;
+use config::referenced_files::{unreadable_files, visit};
 use serde_json::{Value, to_value};
 use sources::SourceSettings;
 
@@ -23,29 +21,6 @@ const REQUIRED_IN_JOBS: [&str; 6] = [
     "kubernetes_sd_configs.tls_config.key_file",
 ];
 
-/// Mappings whose keys are chosen by the user.
-const FREE_FORM: [&str; 10] = [
-    "attributes",
-    "claims",
-    "custom_fields",
-    "details",
-    "endpoint_params",
-    "fields",
-    "headers",
-    "labels",
-    "payload",
-    "proxy_connect_header",
-];
-
-/// A referenced file that cannot be opened.
-#[derive(Debug, thiserror::Error)]
-#[error("{key}: cannot read {path}: {error}")]
-pub(super) struct UnreadableFile {
-    key: String,
-    path: String,
-    error: io::Error,
-}
-
 /// Checks the clients of jobs, Alertmanagers, `remote_write` and query sources.
 pub(super) fn check(
     file: &ConfigFile,
@@ -59,7 +34,7 @@ pub(super) fn check(
         });
         let unreadable = if reads_files { unreadable_files(&section) } else { Vec::new() };
         for file in &unreadable {
-            match file.error.kind() == ErrorKind::NotFound && required.contains(&&*file.key) {
+            match file.error.kind() == ErrorKind::NotFound && required.contains(&&*file.file.key) {
                 true => findings.errors.push(format!(
                     "{name}: {file}; create the file, or skip referenced files with --syntax-only"
                 )),
@@ -96,31 +71,6 @@ pub(super) fn check(
     Ok(())
 }
 
-/// The files of a section that cannot be opened: those of `…_file` keys, and of `http_headers`.
-pub(super) fn unreadable_files(section: &Value) -> Vec<UnreadableFile> {
-    let mut unreadable = Vec::new();
-    visit(section, "", &mut |key, value| {
-        let is_path =
-            key.ends_with("_file") || key.contains("http_headers.") && key.ends_with(".files");
-        if let Some(path) = value.as_str().filter(|path| is_path && !path.is_empty())
-            && let Err(error) = open(path)
-        {
-            unreadable.push(UnreadableFile { key: key.to_owned(), path: path.to_owned(), error });
-        }
-    });
-    unreadable
-}
-
-fn open(path: &str) -> io::Result<()> {
-    match std::fs::metadata(path)?.file_type() {
-        // Docker creates a directory when the source of a bind mount is missing.
-        kind if kind.is_dir() => Err(ErrorKind::IsADirectory.into()),
-        kind if kind.is_file() => File::open(path).map(drop),
-        // Opening a named pipe would block.
-        _ => Ok(()),
-    }
-}
-
 /// A node ignores the headers instead, because released versions have started with such a file.
 fn proxy_error(client: &Value) -> Option<&'static str> {
     let headers = client["proxy_connect_header"].as_object()?;
@@ -128,17 +78,4 @@ fn proxy_error(client: &Value) -> Option<&'static str> {
     (!headers.is_empty() && !has_url && client["proxy_from_environment"] != true).then_some(
         "if proxy_connect_header is configured, proxy_url or proxy_from_environment must also be configured",
     )
-}
-
-/// Calls `found` with every value and the keys that lead to it, joined by dots.
-fn visit(value: &Value, key: &str, found: &mut impl FnMut(&str, &Value)) {
-    found(key, value);
-    for item in value.as_array().into_iter().flatten() {
-        visit(item, key, found);
-    }
-    for (name, field) in value.as_object().into_iter().flatten() {
-        if !FREE_FORM.contains(&name.as_str()) {
-            visit(field, format!("{key}.{name}").trim_start_matches('.'), found);
-        }
-    }
 }

@@ -48,6 +48,9 @@ pub(super) fn status(overview: &Overview) -> String {
         partitions.len(),
         self::nodes(nodes),
     );
+    if let Some(version) = &overview.oldest_version {
+        _ = write!(text, "\nthe oldest version that this cluster can go back to is {version}");
+    }
     let warning = overview.has_lost_meta_quorum().then(|| AVOID_REMOVED.to_owned());
     // These lines are not in `amiss`, because they are no reason to wait.
     let others = warning.into_iter().chain(problems::others(overview)).chain(advice());

@@ -11,7 +11,7 @@
 //! The record of a merge says up to which day samples have left the nodes. Partitions begin with that, and ask the
 //! archive for those days. So the record is there before the nodes are, and files can be written while they start.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;

@@ -244,7 +244,7 @@ async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_hav
     cluster.nodes[2].ingester.set_level(level::NEWEST);
     assert_eq!(first.check_import_level().await, Ok(()));
     assert!(first.meta().group.machine().table().level < level::REACH);
-    let step = ArchiveStep::CatchUp { archived: model::Day::NONE, reach_ms: NOW_MS };
+    let step = ArchiveStep::CatchUp { archived: Day::NONE, reach_ms: NOW_MS };
     Merges::new(cluster.archive.store.clone()).append(None, step).await.unwrap();
     assert_ne!(first.announce_merge(1).await, Ok(true));
     let confirmed = async {
@@ -272,7 +272,7 @@ async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_hav
 #[ignore = "slow"]
 async fn no_import_is_confirmed_during_a_split_that_the_table_lacks() {
     let mut cluster = Cluster::form().await;
-    let step = ArchiveStep::CatchUp { archived: model::Day::NONE, reach_ms: NOW_MS };
+    let step = ArchiveStep::CatchUp { archived: Day::NONE, reach_ms: NOW_MS };
     Merges::new(cluster.archive.store.clone()).append(None, step).await.unwrap();
     // Leaders neither continue nor end a split whose replicas are newer than their table.
     let replicas = vec![ReplicaLocation { id: 1_000, node: 1 }];

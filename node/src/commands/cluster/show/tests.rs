@@ -115,8 +115,9 @@ fn a_cluster_is_shown_with_what_is_amiss() {
         NODE  ADDRESS   ZONE  LEVEL  STATE  REPLICAS  LEADS  VERSION
         1     n1:9095   -     2      up     1         1      1.2.3
         12    n12:9095  -     -      down   1         0      -
+        the oldest version that this cluster can go back to is 0.1.0
         node 12 is not responding; start or reconnect node 12 at n12:9095; if it is permanently lost, run `varve cluster remove 12`"#]]
-    .assert_eq(&status(&overview()));
+    .assert_eq(&status(&Overview { oldest_version: Some("0.1.0".to_owned()), ..overview() }));
 }
 
 #[test]
