@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Tasks;
-use chassis::memory::{ProcessMemory, needed_bytes, series_limit_bytes};
+use chassis::memory::{ProcessMemory, default_ceiling_bytes, needed_bytes, series_limit_bytes};
 use model::{Failure, FailureKind};
 use parking_lot::RwLock;
 use tracing::{info, warn};
@@ -96,7 +96,7 @@ struct Shared {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the process and its growing series need {used_bytes} bytes of memory, {what} are accepted up to {limit_bytes} \
-     (--ingester.memory-limit; give it {} MiB, add nodes, or see /docs/operations/reduce#stop-a-cardinality-explosion)",
+     (--ingester.memory-limit; give it {} MiB, add nodes, or see /docs/operations/reduce.md#stop-a-cardinality-explosion)",
     needed_bytes(*used_bytes) >> 20
 )]
 pub(crate) struct Shortage {
@@ -113,6 +113,8 @@ struct Figures {
     memory_bytes: Option<u64>,
     /// The part of the resident memory that caches, queries and background work give up.
     yielding_bytes: u64,
+    /// The memory that large scrapes need from time to time.
+    scrape_bytes: u64,
     /// The most resident memory with which writes are accepted.
     limit_bytes: u64,
     forecast: Forecast,
@@ -165,8 +167,17 @@ impl Gate {
     /// # Errors
     /// `Unavailable` with the figures while it may not.
     pub(crate) fn check(&self) -> Result<(), Failure> {
+        self.check_within(self.last().limit_bytes)
+    }
+
+    /// As [`Self::check`], for the results of rules. Nothing retries these, so a query must not displace them.
+    pub(crate) fn check_rule_results(&self) -> Result<(), Failure> {
+        self.check_within(default_ceiling_bytes(self.last().limit_bytes))
+    }
+
+    fn check_within(&self, limit_bytes: u64) -> Result<(), Failure> {
         self.suspension().map_or(Ok(()), Err)?;
-        let Figures { disk, memory_bytes, limit_bytes, .. } = self.last();
+        let Figures { disk, memory_bytes, .. } = self.last();
         if let Some(disk) = disk.filter(|disk| disk.is_full()) {
             return Err(Failure::new(
                 FailureKind::Unavailable,
@@ -270,9 +281,10 @@ impl Gate {
         let memory_bytes = self.shared.measure.memory_bytes();
         let limit_bytes = memory.limit_bytes().unwrap_or_else(|| self.last().limit_bytes);
         let yielding_bytes = memory.yielding_bytes();
+        let scrape_bytes = memory.scrape_bytes();
         head::size_block_cache(limit_bytes);
         let mut last = self.shared.last.write();
-        *last = Figures { disk, memory_bytes, yielding_bytes, limit_bytes, ..*last };
+        *last = Figures { disk, memory_bytes, yielding_bytes, scrape_bytes, limit_bytes, ..*last };
         drop(last);
         let answer = self.check();
         if before == reason(&answer) {
@@ -399,6 +411,9 @@ mod tests {
         assert_eq!(state(80), (false, false, false));
         assert_eq!(state(81), (true, true, false));
         assert_eq!(state(86), (true, true, true));
+        assert!(gate.check_rule_results().is_ok());
+        assert_eq!(state(93), (true, true, true));
+        assert!(gate.check_rule_results().is_err());
         assert_eq!(state(80), (false, false, false));
     }
 

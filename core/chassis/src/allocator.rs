@@ -72,6 +72,7 @@ pub async fn trim(memory: ProcessMemory) {
             && let Some(bytes) = process::usable_memory_bytes()
         {
             memory.set_usable_bytes(bytes);
+            memory.age_scrape_peak();
             limit_read_at = Instant::now();
         }
         let pages = Pages::count();

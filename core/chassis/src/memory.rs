@@ -62,6 +62,8 @@ struct Budget {
     granted_bytes: AtomicU64,
     /// The sizes of the running queries at their last checks.
     query_bytes: AtomicU64,
+    /// The most that was leased during a recent scrape.
+    scrape_peak_bytes: AtomicU64,
 }
 
 /// The level up to which a lease may grow.
@@ -131,6 +133,7 @@ impl ProcessMemory {
             leased_bytes: Mutex::new(0),
             granted_bytes: AtomicU64::new(0),
             query_bytes: AtomicU64::new(0),
+            scrape_peak_bytes: AtomicU64::new(0),
         })))
     }
 
@@ -172,6 +175,21 @@ impl ProcessMemory {
         let Some(budget) = &self.0 else { return 0 };
         let query_bytes = budget.query_bytes.load(Ordering::Relaxed);
         model::cache::yielding_bytes() + query_bytes + *budget.leased_bytes.lock()
+    }
+
+    /// The memory that new series must leave, so that large targets can still be scraped. A page and its unpacked copy take
+    /// as much again as its lease. At most a tenth of the limit is kept, so that ordinary series are still admitted.
+    #[must_use]
+    pub fn scrape_bytes(&self) -> u64 {
+        let Some(budget) = &self.0 else { return 0 };
+        (2 * budget.scrape_peak_bytes.load(Ordering::Relaxed)).min(budget.limit_bytes() / 10)
+    }
+
+    /// Forgets a 64th of the peak of scrapes. Called every five seconds, that halves it in four minutes.
+    pub(crate) fn age_scrape_peak(&self) {
+        let Some(budget) = &self.0 else { return };
+        let peak = &budget.scrape_peak_bytes;
+        peak.fetch_sub(peak.load(Ordering::Relaxed) / 64, Ordering::Relaxed);
     }
 
     /// Lets the caches grow into the free memory, or shrinks them before new series are refused.
@@ -312,6 +330,9 @@ impl MemoryLease {
                 return Err(MemoryExhausted { needed_bytes, free_bytes });
             }
             *leased_bytes = others_bytes + needed_bytes;
+            if self.level == MemoryLevel::Writes {
+                budget.scrape_peak_bytes.fetch_max(*leased_bytes, Ordering::Relaxed);
+            }
             self.charged_bytes = bytes;
         }
         self.bytes = self.bytes.max(bytes);
@@ -413,6 +434,12 @@ pub fn default_limit_bytes() -> u64 {
 #[must_use]
 pub const fn needed_bytes(used_bytes: u64) -> u64 {
     (used_bytes / series_limit_bytes(LIMIT_PERCENT)).saturating_mul(125)
+}
+
+/// The ceiling of queries in a process whose `limit_bytes` are the default.
+#[must_use]
+pub const fn default_ceiling_bytes(limit_bytes: u64) -> u64 {
+    (limit_bytes / LIMIT_PERCENT).saturating_mul(QUERY_CEILING_PERCENT)
 }
 
 /// The resident memory up to which new series are accepted: 80 % of what the process may use, if the limit is 85 %.

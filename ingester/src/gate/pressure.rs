@@ -43,10 +43,10 @@ struct Reports {
 }
 
 impl Figures {
-    /// The resident memory once the series have grown, partly into memory that other work gives up.
+    /// The resident memory during a scrape, once the series have grown. Other work gives up its memory for that.
     pub(super) fn projected_bytes(self) -> Option<u64> {
-        let growth_bytes = self.forecast.growth_bytes.saturating_sub(self.yielding_bytes);
-        Some(self.memory_bytes?.saturating_add(growth_bytes))
+        let growth_bytes = self.forecast.growth_bytes.saturating_add(self.scrape_bytes);
+        Some(self.memory_bytes?.saturating_add(growth_bytes.saturating_sub(self.yielding_bytes)))
     }
 }
 

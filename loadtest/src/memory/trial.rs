@@ -222,7 +222,7 @@ impl Trial {
         let limits =
             format!("overrides: {{anonymous: {{metric_relabel_configs: {DROP_RULES}}}}}\n");
         fs::write(self.site.limits_file(), limits)?;
-        self.site.command(&["delete", SELECTOR, "--yes"])?;
+        self.site.command(&["delete", SELECTOR, "--no-preview", "--yes"])?;
         self.site.command(&["delete", "purge", "1", "--yes"])?;
         let client = QueryClient::new(&self.site.urls()[0]);
         let is_removed = || {

@@ -205,7 +205,7 @@ impl Session {
             let preview = self
                 .api
                 .preview(route, form)
-                .context("the preview failed, so nothing was deleted")?;
+                .context("the preview failed, so nothing was deleted (--no-preview skips it)")?;
             let text = |preview: &Preview| self.describe(preview, form);
             if consent.dry_run {
                 return self.print(&preview, text);

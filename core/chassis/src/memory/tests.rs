@@ -42,6 +42,21 @@ fn the_memory_of_queries_and_leases_yields_while_they_run() {
 }
 
 #[test]
+fn room_is_kept_for_recent_scrapes_that_have_fit() {
+    let memory = ProcessMemory::within(None, 1_000 << 20, || Some(300 << 20));
+    let scrape = |mib| memory.lease_up_to(MemoryLevel::Writes).cover(mib * MIB).is_ok();
+    memory.lease().cover(30 * MIB).unwrap();
+    assert!(!scrape(600));
+    assert_eq!(memory.scrape_bytes(), 0);
+    assert!(scrape(20));
+    assert_eq!(memory.scrape_bytes(), 40 << 20);
+    assert!(scrape(500));
+    assert_eq!(memory.scrape_bytes(), 85 << 20);
+    (0..720).for_each(|_| memory.age_scrape_peak());
+    assert!(memory.scrape_bytes() < 1 << 20, "an hour later");
+}
+
+#[test]
 fn small_leases_are_granted_above_the_limit() {
     let mut lease = ProcessMemory::measured_by(1, || Some(u64::MAX)).lease();
     assert_eq!(lease.cover(STEP_BYTES - 1), Ok(()));

@@ -46,7 +46,7 @@ pub(super) enum NoRoom {
     /// In the memory of a follower's node.
     #[error(
         "another node with a replica of the partition has no memory for new series (`varve cluster status` names it; see \
-         /docs/operations/reduce#stop-a-cardinality-explosion)"
+         /docs/operations/reduce.md#stop-a-cardinality-explosion)"
     )]
     FollowerMemory,
     /// Not before a split has made room.

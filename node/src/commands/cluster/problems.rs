@@ -21,7 +21,9 @@ pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
     let mut lines = lines(overview.problems.iter().filter(|it| is_of_availability(it, overview)));
     for node in &overview.nodes {
         let id = node.node;
-        lines.extend(node.shortage.iter().map(|it| format!("node {id} rejects writes: {it}")));
+        lines.extend(
+            node.shortage.iter().map(|it| format!("node {id} rejects writes or new series: {it}")),
+        );
         let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
         if node.answers && replicas.any(|it| it.node == id && it.state == ReplicaState::Silent) {
             // No leader reaches the node, so its own table may lack the address that it has announced.
