@@ -11,7 +11,7 @@ use archive::Path;
 use archive::claims::{Claim, Claimed};
 use archive::hand_over::{ArchiveStep, FinishedMerge, ImportOutcome, ImportStep, MERGE_TRIES_MAX};
 use archive::imports::{ImportCounts, PieceName, invalid};
-use archive::merges::{ImportInput, ImportPlan};
+use archive::merges::{ImportInput, ImportedDayPlan};
 use chassis::Backoff;
 use model::{Failure, FailureKind, TimestampMs};
 use tracing::{info, warn};
@@ -40,7 +40,7 @@ pub(crate) struct ImportQueue<'a> {
 
 impl ImportQueue<'_> {
     /// Removes the pieces that were merged from the queue, and returns the plan for the next one.
-    pub(crate) async fn next(self) -> Result<Option<ImportPlan>, Failure> {
+    pub(crate) async fn next(self) -> Result<Option<ImportedDayPlan>, Failure> {
         let imports = &self.resources.archive.imports;
         let mut next = Vec::new();
         for name in imports.waiting().await? {
@@ -57,7 +57,7 @@ impl ImportQueue<'_> {
                 imports.finish(finished).await?;
                 continue;
             }
-            return Ok(Some(ImportPlan {
+            return Ok(Some(ImportedDayPlan {
                 number: self.history.next_number(),
                 day: name.day,
                 archived: self.history.archived(),
@@ -68,7 +68,7 @@ impl ImportQueue<'_> {
     }
 
     /// Merges the piece of `plan`, or waits until another compactor has. Fails only with retryable errors.
-    pub(crate) async fn merge(self, plan: &ImportPlan) -> Result<FinishedMerge, Failure> {
+    pub(crate) async fn merge(self, plan: &ImportedDayPlan) -> Result<FinishedMerge, Failure> {
         let archive = &self.resources.archive;
         let work =
             Path::from_iter(["merges", &plan.number.to_string(), plan.input.tenant.as_str()]);
@@ -94,7 +94,7 @@ impl ImportQueue<'_> {
     /// Returns `None` after a failure that is worth another attempt.
     async fn attempt(
         self,
-        plan: &ImportPlan,
+        plan: &ImportedDayPlan,
         claim: Claim,
     ) -> Result<Option<FinishedMerge>, Failure> {
         let mut newest_ms = None;
@@ -119,7 +119,7 @@ impl ImportQueue<'_> {
     /// Sets `newest_ms` even if it fails, because some tables may have the samples.
     async fn merge_piece(
         self,
-        plan: &ImportPlan,
+        plan: &ImportedDayPlan,
         failures: u32,
         newest_ms: &mut Option<TimestampMs>,
     ) -> Result<ImportCounts, Failure> {
@@ -145,7 +145,7 @@ impl ImportQueue<'_> {
 
     async fn finish(
         self,
-        plan: &ImportPlan,
+        plan: &ImportedDayPlan,
         newest_ms: Option<TimestampMs>,
         merged: Result<ImportCounts, Failure>,
     ) -> Result<FinishedMerge, Failure> {
@@ -164,7 +164,7 @@ impl ImportQueue<'_> {
             message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
         });
         let outcome = ImportOutcome { tenant, id, taken: added, dropped, expired, error };
-        let ImportPlan { number: merge, day, .. } = *plan;
+        let ImportedDayPlan { number: merge, day, .. } = *plan;
         let step = ArchiveStep::Import(ImportStep { day, outcome, reach_ms, tables });
         let appended = resources.archive.merges.append(history.newest(), step).await?;
         let tenant = &plan.input.tenant;

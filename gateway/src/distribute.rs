@@ -324,7 +324,8 @@ impl Distributor {
         for write in writes {
             if let Some(Frame { bytes, new, is_generated }) = write.unsent.next() {
                 let is_deltas = has_deltas(&bytes);
-                let uses_reserve = write.to.uses_reserve && is_generated;
+                // A frame without new series takes nothing from the reserve, but may use the headroom of the memory.
+                let uses_reserve = write.to.uses_reserve && (is_generated || new.is_empty());
                 frames.push((Destination { uses_reserve, ..write.to }, bytes));
                 // A request waits only once.
                 write.to.round_ms = Some(0);

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Tasks;
-use chassis::memory::{ProcessMemory, default_ceiling_bytes, needed_bytes, series_limit_bytes};
+use chassis::memory::{ProcessMemory, needed_bytes, series_limit_bytes};
 use model::{Failure, FailureKind};
 use parking_lot::RwLock;
 use tracing::{info, warn};
@@ -117,6 +117,8 @@ struct Figures {
     scrape_bytes: u64,
     /// The most resident memory with which writes are accepted.
     limit_bytes: u64,
+    /// The memory above that limit with which the samples of rules and scrapes are still accepted.
+    headroom_bytes: u64,
     forecast: Forecast,
 }
 
@@ -170,9 +172,10 @@ impl Gate {
         self.check_within(self.last().limit_bytes)
     }
 
-    /// As [`Self::check`], for the results of rules. Nothing retries these, so a query must not displace them.
-    pub(crate) fn check_rule_results(&self) -> Result<(), Failure> {
-        self.check_within(default_ceiling_bytes(self.last().limit_bytes))
+    /// As [`Self::check`], for the samples of rules and scrapes. No sender retries these, so a query must not displace them.
+    pub(crate) fn check_own_samples(&self) -> Result<(), Failure> {
+        let last = self.last();
+        self.check_within(last.limit_bytes.saturating_add(last.headroom_bytes))
     }
 
     fn check_within(&self, limit_bytes: u64) -> Result<(), Failure> {
@@ -280,11 +283,17 @@ impl Gate {
         let disk = self.shared.measure.disk();
         let memory_bytes = self.shared.measure.memory_bytes();
         let limit_bytes = memory.limit_bytes().unwrap_or_else(|| self.last().limit_bytes);
-        let yielding_bytes = memory.yielding_bytes();
-        let scrape_bytes = memory.scrape_bytes();
         head::size_block_cache(limit_bytes);
         let mut last = self.shared.last.write();
-        *last = Figures { disk, memory_bytes, yielding_bytes, scrape_bytes, limit_bytes, ..*last };
+        *last = Figures {
+            disk,
+            memory_bytes,
+            yielding_bytes: memory.yielding_bytes(),
+            scrape_bytes: memory.scrape_bytes(),
+            limit_bytes,
+            headroom_bytes: memory.headroom_bytes(),
+            forecast: last.forecast,
+        };
         drop(last);
         let answer = self.check();
         if before == reason(&answer) {
@@ -411,9 +420,10 @@ mod tests {
         assert_eq!(state(80), (false, false, false));
         assert_eq!(state(81), (true, true, false));
         assert_eq!(state(86), (true, true, true));
-        assert!(gate.check_rule_results().is_ok());
-        assert_eq!(state(93), (true, true, true));
-        assert!(gate.check_rule_results().is_err());
+        gate.shared.last.write().headroom_bytes = 1 << 20;
+        assert!(gate.check_own_samples().is_ok());
+        assert_eq!(state(87), (true, true, true));
+        assert!(gate.check_own_samples().is_err());
         assert_eq!(state(80), (false, false, false));
     }
 

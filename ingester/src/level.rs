@@ -127,8 +127,7 @@ mod tests {
 
     #[test]
     fn the_oldest_version_is_that_of_the_manual() {
-        let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations/upgrade.md");
-        let manual = std::fs::read_to_string(manual).unwrap();
+        let manual = std::fs::read_to_string("../docs/operations/upgrade.md").unwrap();
         let row = |name: &str| {
             let line = manual.lines().find_map(|line| line.strip_prefix(name)).unwrap();
             line.split('|').map(str::trim).filter(|cell| !cell.is_empty())

@@ -35,10 +35,10 @@ use crate::error::ArchiveError;
 use crate::hand_over::FinishedMerge;
 use crate::store::{self, ArchiveStore};
 
-pub use self::append::{AppendError, Appended};
+pub use self::append::{AppendError, AppendedStep};
 pub use self::hold::HeldMerge;
 pub(crate) use self::hold::is_hold;
-pub use self::plan::{DayPlan, ImportInput, ImportPlan, MergeInput, MergePlan};
+pub use self::plan::{DayPlan, ImportInput, ImportedDayPlan, MergeInput, MergePlan};
 
 const FOLDER: &str = "merges";
 

@@ -62,7 +62,7 @@ struct Budget {
     granted_bytes: AtomicU64,
     /// The sizes of the running queries at their last checks.
     query_bytes: AtomicU64,
-    /// The most that was leased during a recent scrape.
+    /// The largest lease of a recent scrape.
     scrape_peak_bytes: AtomicU64,
 }
 
@@ -141,6 +141,15 @@ impl ProcessMemory {
     #[must_use]
     pub fn limit_bytes(&self) -> Option<u64> {
         self.0.as_deref().map(Budget::limit_bytes)
+    }
+
+    /// The distance from the limit of writes to the ceiling of queries. A limit that is set low gets no more than a default one.
+    #[must_use]
+    pub fn headroom_bytes(&self) -> u64 {
+        let Some(budget) = &self.0 else { return 0 };
+        let limit_bytes = budget.limit_bytes();
+        let default_bytes = limit_bytes / LIMIT_PERCENT * (QUERY_CEILING_PERCENT - LIMIT_PERCENT);
+        default_bytes.min(budget.level_bytes(MemoryLevel::Queries) - limit_bytes)
     }
 
     pub(crate) fn set_usable_bytes(&self, bytes: u64) {
@@ -331,7 +340,7 @@ impl MemoryLease {
             }
             *leased_bytes = others_bytes + needed_bytes;
             if self.level == MemoryLevel::Writes {
-                budget.scrape_peak_bytes.fetch_max(*leased_bytes, Ordering::Relaxed);
+                budget.scrape_peak_bytes.fetch_max(needed_bytes, Ordering::Relaxed);
             }
             self.charged_bytes = bytes;
         }
@@ -434,12 +443,6 @@ pub fn default_limit_bytes() -> u64 {
 #[must_use]
 pub const fn needed_bytes(used_bytes: u64) -> u64 {
     (used_bytes / series_limit_bytes(LIMIT_PERCENT)).saturating_mul(125)
-}
-
-/// The ceiling of queries in a process whose `limit_bytes` are the default.
-#[must_use]
-pub const fn default_ceiling_bytes(limit_bytes: u64) -> u64 {
-    (limit_bytes / LIMIT_PERCENT).saturating_mul(QUERY_CEILING_PERCENT)
 }
 
 /// The resident memory up to which new series are accepted: 80 % of what the process may use, if the limit is 85 %.

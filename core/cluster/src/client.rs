@@ -289,7 +289,8 @@ pub struct Destination {
     /// The leader may hold the frame until the next multiple of this on its clock. `Some(0)` does not wait anywhere, and `None`
     /// leaves the choice to a [paced](ClusterClient::paced) client.
     pub round_ms: Option<u32>,
-    /// The frame has only rule results or the `up` of scrapes, whose new series may exceed the series limits.
+    /// The frame comes from rules or scrapes, and its new series are only rule results or `up`. These may exceed the series
+    /// limits, and the frame is accepted while a query takes the memory beyond the limit of writes.
     pub uses_reserve: bool,
     /// This process has encoded the frame's histograms, so it need not check that they can be decoded. Never sent to another.
     pub is_own: bool,

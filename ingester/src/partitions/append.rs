@@ -211,7 +211,7 @@ impl Appender {
         frame: Bytes,
         extent: Extent,
     ) -> Result<AdmittedFrame, Failure> {
-        if to.uses_reserve { self.gate.check_rule_results() } else { self.gate.check() }?;
+        if to.uses_reserve { self.gate.check_own_samples() } else { self.gate.check() }?;
         check_size(&frame)?;
         if !self.group.leads() {
             return Err(no_leader(self.partition));

@@ -67,7 +67,7 @@ impl Dispatcher {
         loop {
             self.context.tasks.ticker().next(INTERVAL).await;
             let unreadable = self.unreadable_secret().await;
-            let own = unreadable.or_else(|| self.undelivered_of_operator(&alertmanagers));
+            let own = self.undelivered_of_operator(&alertmanagers).or(unreadable);
             let mut others: Vec<TenantId> =
                 self.store.tenants().iter().map(|it| it.id.clone()).collect();
             others.retain(|id| self.undelivered_of_tenant(id, &alertmanagers).is_some());

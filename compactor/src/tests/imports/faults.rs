@@ -6,7 +6,7 @@ use archive::imports::PieceState;
 use chassis::Context;
 use futures::StreamExt as _;
 
-use ::archive::merges::{ImportPlan, MergePlan};
+use ::archive::merges::{ImportedDayPlan, MergePlan};
 
 use super::*;
 use crate::{ImportService, StoredRetention};
@@ -108,7 +108,8 @@ async fn an_invalid_day_changes_nothing_and_blocks_nothing() {
             let merges = archive(&site.store).merges;
             let name = archive(&site.store).imports.waiting().await.unwrap().pop_first().unwrap();
             let number = merges.newest().await.unwrap().unwrap().number + 1;
-            let plan = ImportPlan { number, day: DAY, archived: Day::NONE, input: name.to_input() };
+            let plan =
+                ImportedDayPlan { number, day: DAY, archived: Day::NONE, input: name.to_input() };
             merges.begin(MergePlan::Import(plan)).await.unwrap();
             site.store.delete(&Path::from(objects(&site, "imports/waiting").await.remove(0))).await;
         }

@@ -145,8 +145,11 @@ impl RecoveryCopies {
         if !self.create(&path, object.into()).await? {
             return Ok(None);
         }
-        older.truncate(older.len().saturating_sub(FALLBACKS));
-        self.try_delete(older).await;
+        // The fallbacks may be copies that the store has corrupted, so only a copy that was read back replaces older ones.
+        if self.reads_back {
+            older.truncate(older.len().saturating_sub(FALLBACKS));
+            self.try_delete(older).await;
+        }
         Ok(Some(bytes))
     }
 

@@ -342,8 +342,8 @@ async fn a_copy_that_the_store_corrupts_fails_and_supersedes_nothing() {
         assert!(write_state(&leader.copies, taken_ms).await.is_err());
     }
     assert_eq!(leader.inventory().await.manifests, before.manifests);
-    assert_eq!(leader.copies.newest_state().await.unwrap().unwrap().state.taken_ms, 1);
     assert!(write_state(&leader.copies.with_read_back(false), 10).await.is_ok());
+    assert_eq!(leader.copies.newest_state().await.unwrap().unwrap().state.taken_ms, 1);
 
     store.set_corrupting(false);
     leader.copy(9).await;

@@ -9,7 +9,7 @@ use crate::hand_over::{ArchiveStep, FinishedMerge};
 
 /// The record that has the number of an appended step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Appended {
+pub struct AppendedStep {
     /// The state after the step that was first.
     pub merge: FinishedMerge,
     /// Whether that was this step, or one with the same result.
@@ -78,7 +78,7 @@ impl Merges {
         &self,
         newest: Option<&FinishedMerge>,
         step: ArchiveStep,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendedStep, AppendError> {
         let ends = Ends::of(&step);
         let next = newest.unwrap_or(&FinishedMerge::default()).apply(step);
         let reservation = MergePlan::Reserved { number: next.number, archived: next.archived };
@@ -95,7 +95,7 @@ impl Merges {
             return Err(AppendError::UnderWay(next.number));
         }
         let merge = self.create(&next).await?;
-        Ok(Appended { is_ours: merge == next, merge })
+        Ok(AppendedStep { is_ours: merge == next, merge })
     }
 }
 

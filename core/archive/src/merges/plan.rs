@@ -16,7 +16,7 @@ pub enum MergePlan {
     /// The merge takes objects of one day.
     Day(DayPlan),
     /// The merge takes an imported day.
-    Import(ImportPlan),
+    Import(ImportedDayPlan),
     /// The merge takes a step of a purge.
     Purge {
         /// The number of the merge.
@@ -52,7 +52,7 @@ pub struct DayPlan {
 
 /// The imported day that a merge takes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportPlan {
+pub struct ImportedDayPlan {
     /// The number of the merge.
     pub number: u64,
     /// The imported day.
@@ -92,7 +92,7 @@ impl MergePlan {
     pub const fn number(&self) -> u64 {
         match self {
             Self::Day(DayPlan { number, .. })
-            | Self::Import(ImportPlan { number, .. })
+            | Self::Import(ImportedDayPlan { number, .. })
             | Self::Purge { number, .. }
             | Self::Reserved { number, .. } => *number,
         }
@@ -102,7 +102,7 @@ impl MergePlan {
     #[must_use]
     pub const fn day(&self) -> Day {
         match self {
-            Self::Day(DayPlan { day, .. }) | Self::Import(ImportPlan { day, .. }) => *day,
+            Self::Day(DayPlan { day, .. }) | Self::Import(ImportedDayPlan { day, .. }) => *day,
             Self::Purge { .. } | Self::Reserved { .. } => Day::NONE,
         }
     }

@@ -57,6 +57,12 @@ fn room_is_kept_for_recent_scrapes_that_have_fit() {
 }
 
 #[test]
+fn the_headroom_ends_at_the_ceiling_and_follows_a_low_limit() {
+    let headroom = |limit| ProcessMemory::within(limit, 1_000, || Some(0)).headroom_bytes();
+    assert_eq!([None, Some(900), Some(950), Some(170)].map(headroom), [70, 20, 0, 14]);
+}
+
+#[test]
 fn small_leases_are_granted_above_the_limit() {
     let mut lease = ProcessMemory::measured_by(1, || Some(u64::MAX)).lease();
     assert_eq!(lease.cover(STEP_BYTES - 1), Ok(()));

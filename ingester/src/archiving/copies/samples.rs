@@ -130,7 +130,7 @@ impl Copier {
         let mut is_committed = target.commit(pass.plan).await?;
         if is_committed && role != CopyRole::Leader {
             // Other nodes may have used this number and deleted its manifest since. No later copy would make up for that.
-            is_committed = self.copies.prepare(view.log).await?.entry() >= Some(entry);
+            is_committed = target.prepare(view.log).await?.entry() >= Some(entry);
         }
         if is_committed {
             *last = Some(PreviousCopy { view, number, entry, began, deletes_version, cache });
@@ -152,7 +152,7 @@ impl Copier {
         role: CopyRole,
     ) -> Result<ControlFlow<bool, (CopyPlan, ArchivedClosings)>, Failure> {
         let head = local.group.machine();
-        let directory = self.copies.prepare(view.log).await?;
+        let directory = role.target(&self.copies).prepare(view.log).await?;
         if let Some(taken_ms) = directory.taken_ms() {
             self.status.set_uncopied(Subject::Samples(local.id), taken_ms);
         }

@@ -89,7 +89,7 @@ impl Measure for Volume {
     }
 
     fn memory_bytes(&self) -> Option<u64> {
-        None
+        Some(0)
     }
 }
 

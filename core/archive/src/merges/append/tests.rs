@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::deletes::PurgeStep;
 use crate::hand_over::{DayStep, ImportOutcome, ImportStep, Merged, PartitionLog, PurgedStep};
-use crate::merges::{DayPlan, ImportInput, ImportPlan};
+use crate::merges::{DayPlan, ImportInput, ImportedDayPlan};
 use crate::store::ArchiveStore;
 
 const KINDS: usize = 11;
@@ -70,7 +70,7 @@ fn plan_of(step: &ArchiveStep, newest: &FinishedMerge) -> Option<MergePlan> {
         }
         ArchiveStep::Import(ImportStep { day, outcome, .. }) => {
             let input = ImportInput { tenant: outcome.tenant.clone(), id: outcome.id.clone() };
-            Some(MergePlan::Import(ImportPlan { number, day: *day, archived, input }))
+            Some(MergePlan::Import(ImportedDayPlan { number, day: *day, archived, input }))
         }
         ArchiveStep::Purge(PurgedStep { step, .. }) | ArchiveStep::AbandonPurge(step) => {
             Some(MergePlan::Purge { number, archived, step: *step })
@@ -80,7 +80,7 @@ fn plan_of(step: &ArchiveStep, newest: &FinishedMerge) -> Option<MergePlan> {
 }
 
 /// Returns `None` if the step has to wait for another one.
-async fn take(merges: &Merges, newest: &FinishedMerge, step: &ArchiveStep) -> Option<Appended> {
+async fn take(merges: &Merges, newest: &FinishedMerge, step: &ArchiveStep) -> Option<AppendedStep> {
     if let Some(plan) = plan_of(step, newest)
         && merges.begin(plan.clone()).await.unwrap() != plan
     {
@@ -116,7 +116,7 @@ async fn race(before: &FinishedMerge, steps: [&ArchiveStep; 2], delays: [[u64; 2
     assert!(results.iter().flatten().any(|it| it.is_ours), "{steps:?}");
     for (step, result) in steps.into_iter().zip(&results) {
         let is_ours = before.apply(step.clone()) == *stored;
-        let expected = Appended { merge: stored.clone(), is_ours };
+        let expected = AppendedStep { merge: stored.clone(), is_ours };
         assert!(result.as_ref().is_none_or(|it| *it == expected), "{step:?}: {result:?}");
     }
     let plan = merges.open(stored.number).await.unwrap().unwrap();
@@ -125,7 +125,7 @@ async fn race(before: &FinishedMerge, steps: [&ArchiveStep; 2], delays: [[u64; 2
         assert!(steps.iter().any(|it| matches!(Ends::of(it), Ends::Any)), "{steps:?}");
     }
 
-    let has_lost = |result: &Option<Appended>| result.as_ref().is_none_or(|it| !it.is_ours);
+    let has_lost = |result: &Option<AppendedStep>| result.as_ref().is_none_or(|it| !it.is_ours);
     let Some(loser) = results.iter().position(has_lost) else { return };
     let repeated = take(merges, stored, steps[loser]).await.unwrap();
     assert!(repeated.is_ours, "{steps:?}");

@@ -14,7 +14,7 @@ use crate::as_text;
 use crate::deletes::PurgeStep;
 use crate::format::names_key_range;
 use crate::hand_over::{FinishedMerge, ImportOutcome, Merged, PartitionLog, TableMerges};
-use crate::merges::{DayPlan, ImportInput, ImportPlan, MergeInput, MergePlan};
+use crate::merges::{DayPlan, ImportInput, ImportedDayPlan, MergeInput, MergePlan};
 
 /// The format of records that all versions read.
 pub(super) const FIRST_FORMAT: u32 = 1;
@@ -126,7 +126,7 @@ impl From<&MergePlan> for StoredPlan {
             MergePlan::Day(DayPlan { number, day, archived, inputs, recovered }) => {
                 Self { inputs, recovered, ..Self::without_work(number, day, archived) }
             }
-            MergePlan::Import(ImportPlan { number, day, archived, input }) => {
+            MergePlan::Import(ImportedDayPlan { number, day, archived, input }) => {
                 Self { imports: vec![input], ..Self::without_work(number, day, archived) }
             }
             MergePlan::Purge { number, archived, step } => {
@@ -145,7 +145,7 @@ impl From<StoredPlan> for MergePlan {
         if let Some(step) = purge {
             Self::Purge { number, archived, step }
         } else if let Some(input) = imports.into_iter().next() {
-            Self::Import(ImportPlan { number, day, archived, input })
+            Self::Import(ImportedDayPlan { number, day, archived, input })
         } else if day == Day::NONE && inputs.is_empty() && recovered.is_empty() {
             Self::Reserved { number, archived }
         } else {

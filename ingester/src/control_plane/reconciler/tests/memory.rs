@@ -71,6 +71,7 @@ async fn a_follower_that_starts_too_full_has_the_leader_seal_before_it_loads_the
     trio.fill(0).await;
     trio.fill(1).await;
     all_agree(&trio.nodes).await;
+    trio.nodes[2].ingester.host().status.begin_level(crate::level::EVICTION).await.unwrap();
     trio.checkpoint().await;
     trio.nodes.pop().unwrap().stop().await;
     let open_bytes = |node: &Node| {
