@@ -4,7 +4,8 @@ use std::sync::atomic::AtomicU64;
 
 use super::*;
 
-const LIMIT_BYTES: u64 = 17 << 20;
+/// Far above the real memory of the test, at which a start would end the process.
+const LIMIT_BYTES: u64 = 1 << 40;
 const SERIES: u32 = 4_000;
 
 struct Trio {
