@@ -54,6 +54,21 @@ impl Trio {
         }
     }
 
+    /// Has the running nodes purge what partition 0 has logged so far, so that a returning node needs a snapshot.
+    async fn purge_logs(&self) {
+        all_agree(&self.nodes).await;
+        let applied = self.nodes[0].ingester.partitions()[0].group.applied_index();
+        for series in SERIES..SERIES + 100 {
+            write(&self.nodes, series).await;
+            self.checkpoint().await;
+            let purged = futures::future::join_all(self.nodes.iter().map(purged_index)).await;
+            if purged.iter().all(|purged| *purged >= applied) {
+                return;
+            }
+        }
+        panic!("the logs are not purged");
+    }
+
     async fn start_last(&mut self, resident_bytes: fn() -> Option<u64>) {
         let memory = ProcessMemory::measured_by(LIMIT_BYTES, resident_bytes);
         let settings = Node::settings(&self.peers, &self.peers[2]);
@@ -63,6 +78,13 @@ impl Trio {
     async fn stop(self) {
         futures::future::join_all(self.nodes.into_iter().map(Node::stop)).await;
     }
+}
+
+/// The last entry of partition 0 that the node has purged. Only the description of a replica has it.
+async fn purged_index(node: &Node) -> Option<u64> {
+    let id = node.ingester.partitions()[0].group.id();
+    let health = node.ingester.host().opener.raft.inspect(id).await.ok()?.to_string();
+    health.split_once("log after ")?.1.split([' ', ',']).next()?.parse().ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,17 +117,14 @@ async fn a_snapshot_that_does_not_fit_closes_its_replica_until_there_is_memory()
     let replica = trio.nodes[2].ingester.partitions()[0].group.id();
     trio.nodes.pop().unwrap().stop().await;
     trio.fill(0).await;
-    for series in SERIES..SERIES + 3 {
-        write(&trio.nodes, series).await;
-        trio.checkpoint().await;
-    }
+    trio.purge_logs().await;
 
     trio.start_last(|| Some(RESIDENT_BYTES.load(Ordering::Relaxed))).await;
     until("a closed replica", || trio.nodes[2].ingester.partitions().len() == 3).await;
-    write(&trio.nodes, SERIES + 3).await;
+    write(&trio.nodes, 2 * SERIES).await;
     RESIDENT_BYTES.store(0, Ordering::Relaxed);
     all_agree(&trio.nodes).await;
     assert_eq!(trio.nodes[2].ingester.partitions()[0].group.id(), replica);
-    assert_eq!(trio.nodes[2].samples(), [400_004, 4, 4, 4]);
+    assert!(trio.nodes[2].samples()[0] > 400_000);
     trio.stop().await;
 }
