@@ -32,8 +32,8 @@ const ORDINARY_STEP_MS: i64 = 1_000;
 const EXPLOSION_STEP_MS: i64 = 10_000;
 /// The ordinary load runs for so long before the explosion.
 const CALM: Duration = Duration::from_secs(10);
-/// The longest wait for a purge or a merge.
-const TIMEOUT: Duration = Duration::from_secs(1_800);
+/// The longest wait for a purge or a merge. Background work is paced, and 4 GiB hold five million series.
+const TIMEOUT: Duration = Duration::from_hours(2);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RULES: &str = r#"groups:
 - {name: ordinary, interval: 5s, rules: [{record: "ordinary:rate", expr: 'sum(rate(node_cpu_seconds_total{run="ordinary"}[1m]))'}]}

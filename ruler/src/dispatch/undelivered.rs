@@ -63,14 +63,31 @@ impl Dispatcher {
         self: Arc<Self>,
         alertmanagers: Arc<AlertmanagerQueues>,
     ) {
+        // The files are checked separately, so that a hanging mount does not hide failing notifications.
+        let unreadable = Mutex::new(None);
+        let check_files = async {
+            loop {
+                self.context.tasks.ticker().next(INTERVAL).await;
+                let found = self.unreadable_secret().await;
+                *unreadable.lock() = found;
+            }
+        };
+        tokio::join!(check_files, self.follow_deliveries(&alertmanagers, &unreadable));
+    }
+
+    async fn follow_deliveries(
+        &self,
+        alertmanagers: &AlertmanagerQueues,
+        unreadable_secret: &Mutex<Option<String>>,
+    ) {
         let problem = self.context.problems.handle(ProblemKind::NotificationsUndelivered);
         loop {
             self.context.tasks.ticker().next(INTERVAL).await;
-            let unreadable = self.unreadable_secret().await;
-            let own = self.undelivered_of_operator(&alertmanagers).or(unreadable);
+            let unreadable = unreadable_secret.lock().clone();
+            let own = self.undelivered_of_operator(alertmanagers).or(unreadable);
             let mut others: Vec<TenantId> =
                 self.store.tenants().iter().map(|it| it.id.clone()).collect();
-            others.retain(|id| self.undelivered_of_tenant(id, &alertmanagers).is_some());
+            others.retain(|id| self.undelivered_of_tenant(id, alertmanagers).is_some());
             let others = (!others.is_empty()).then(|| with_tenants(TENANT_UNDELIVERED, &others));
             problem.report(match (own, others) {
                 // The limit keeps the message from being abridged, which could separate the names from their marker.

@@ -80,9 +80,9 @@ pub struct DayStep {
 pub struct ImportStep {
     /// The imported day.
     pub day: Day,
-    /// The counts of its samples, or its error.
+    /// The counts of the import's samples, or its error.
     pub outcome: ImportOutcome,
-    /// Its newest sample; [`TimestampMs::MIN`] if no table has committed any.
+    /// The time of the import's newest sample; [`TimestampMs::MIN`] if no table has committed any.
     pub reach_ms: TimestampMs,
     /// The merges that the tables of all tenants have afterwards.
     pub tables: BTreeMap<TenantId, TableMerges>,

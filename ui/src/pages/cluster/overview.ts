@@ -114,7 +114,7 @@ function nodeProblems({ nodes }: Overview): string[] {
   const findings = nodes.flatMap(({ node, answers, clock_ahead_s: ahead, shortage }) => [
     !answers && `Node ${node} is unreachable. Start it, or run varve cluster remove ${node} if it will not return.`,
     ahead && `The clock of node ${node} is ${Math.abs(ahead)} s ${ahead > 0 ? "ahead" : "behind"}. Synchronize it.`,
-    shortage && `Node ${node} rejects writes: ${shortage}`,
+    shortage && `Node ${node} rejects writes or new series: ${shortage}`,
   ]);
   return findings.flatMap((finding) => finding || []);
 }

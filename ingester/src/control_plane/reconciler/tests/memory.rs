@@ -2,28 +2,14 @@
 
 use std::sync::atomic::AtomicU64;
 
+use super::repair::Trio;
 use super::*;
 
 /// Far above the real memory of the test, at which a start would end the process.
 const LIMIT_BYTES: u64 = 1 << 40;
 const SERIES: u32 = 4_000;
 
-struct Trio {
-    folders: Vec<TempDir>,
-    peers: Vec<String>,
-    nodes: Vec<Node>,
-}
-
 impl Trio {
-    async fn form() -> Self {
-        let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
-        let peers = free_addresses(3);
-        let start = |at: usize| Node::start(folders[at].path(), Node::settings(&peers, &peers[at]));
-        let nodes = futures::future::join_all((0..3).map(start)).await;
-        until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
-        Self { folders, peers, nodes }
-    }
-
     /// Gives a partition 3 MB of open chunks.
     async fn fill(&self, partition: usize) {
         let routes = self.nodes[0].ingester.routes().current();
@@ -71,12 +57,8 @@ impl Trio {
 
     async fn start_last(&mut self, resident_bytes: fn() -> Option<u64>) {
         let memory = ProcessMemory::measured_by(LIMIT_BYTES, resident_bytes);
-        let settings = Node::settings(&self.peers, &self.peers[2]);
+        let settings = self.settings(2);
         self.nodes.push(Node::start_within(self.folders[2].path(), settings, memory).await);
-    }
-
-    async fn stop(self) {
-        futures::future::join_all(self.nodes.into_iter().map(Node::stop)).await;
     }
 }
 
@@ -90,7 +72,7 @@ async fn purged_index(node: &Node) -> Option<u64> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_follower_that_starts_too_full_has_the_leader_seal_before_it_loads_the_next_partition() {
-    let mut trio = Trio::form().await;
+    let mut trio = Trio::empty().await;
     trio.fill(0).await;
     trio.fill(1).await;
     all_agree(&trio.nodes).await;
@@ -113,7 +95,7 @@ async fn a_follower_that_starts_too_full_has_the_leader_seal_before_it_loads_the
 #[ignore = "slow"]
 async fn a_snapshot_that_does_not_fit_closes_its_replica_until_there_is_memory() {
     static RESIDENT_BYTES: AtomicU64 = AtomicU64::new(LIMIT_BYTES);
-    let mut trio = Trio::form().await;
+    let mut trio = Trio::empty().await;
     let replica = trio.nodes[2].ingester.partitions()[0].group.id();
     trio.nodes.pop().unwrap().stop().await;
     trio.fill(0).await;

@@ -17,25 +17,30 @@ use crate::role::tests::open_log;
 const PARTITION: PartitionId = PartitionId(1);
 
 /// Three nodes with a replica of everything each.
-struct Trio {
-    folders: Vec<TempDir>,
+pub(super) struct Trio {
+    pub(super) folders: Vec<TempDir>,
     peers: Vec<String>,
-    nodes: Vec<Node>,
+    pub(super) nodes: Vec<Node>,
 }
 
 impl Trio {
-    async fn form() -> Self {
+    pub(super) async fn empty() -> Self {
         let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
         let mut trio = Self { folders, peers: free_addresses(3), nodes: Vec::new() };
         trio.nodes = futures::future::join_all((0..3).map(|at| trio.start(at))).await;
         until("three replicas of everything", || trio.nodes.iter().all(Node::is_whole)).await;
+        trio
+    }
+
+    async fn form() -> Self {
+        let trio = Self::empty().await;
         write(&trio.nodes, 1).await;
         all_agree(&trio.nodes).await;
         until("the preferred leader", || trio.nodes.iter().any(Node::leads_as_it_should)).await;
         trio
     }
 
-    fn settings(&self, at: usize) -> ClusterConfig {
+    pub(super) fn settings(&self, at: usize) -> ClusterConfig {
         Node::settings(&self.peers, &self.peers[at])
     }
 
@@ -84,7 +89,7 @@ impl Trio {
         }
     }
 
-    async fn stop(self) {
+    pub(super) async fn stop(self) {
         for node in self.nodes {
             node.stop().await;
         }
