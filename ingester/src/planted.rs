@@ -72,6 +72,18 @@ pub(crate) enum Bug {
     /// Deltas are summed while an earlier entry is in flight. Totals lack its deltas. The tests of the appender find it, since
     /// the simulation sends no deltas.
     DeltasBesideEntryInFlight,
+    /// A configuration that cannot be decrypted is kept only if the cluster has none. An older one stays in effect.
+    OlderSecretsWin,
+    /// No configuration that cannot be decrypted is kept. It does not return with the key.
+    UnreadSecretsDropped,
+    /// A stopping replica supersedes the state of any shorter log. A removed node brings back deleted records.
+    StoppedReplicaSupersedes,
+    /// A merge takes the last election for the point where the logs part. After a second start, it undoes newer edits.
+    PartsAtLastElection,
+    /// A process checks the stored state only before its first copy. A former leader supersedes a lost one.
+    JudgesOncePerProcess,
+    /// A ruler's placeholder counts as an edit. It hides the lost configuration.
+    PlaceholderWins,
 }
 
 /// Whether somebody has switched it on.
@@ -113,6 +125,16 @@ mod switch {
     }
 
     impl Bug {
+        /// The bugs that only a cluster finds that goes back in time.
+        pub(crate) const OF_GOING_BACK: [Self; 6] = [
+            Self::OlderSecretsWin,
+            Self::UnreadSecretsDropped,
+            Self::StoppedReplicaSupersedes,
+            Self::PartsAtLastElection,
+            Self::JudgesOncePerProcess,
+            Self::PlaceholderWins,
+        ];
+
         /// The bugs that random seeds can find. [`Self::RetentionByMinority`] needs its fixed case.
         pub(crate) const ALL: [Self; 27] = [
             Self::AckBeforeCommit,

@@ -10,6 +10,7 @@
 //!                 │               splits, splits at keys, and a reader of single metrics whose routes are late
 //!                 ├─ scenario     one fault in a healthy, idle cluster, with a deadline for its recovery
 //!                 ├─ recovery     seeds that end in 9 lose two of five nodes, and recover their partitions
+//!                 ├─ going back   seeds that end in 2 have rollbacks, restores and a lost partition 0 instead of the schedule
 //!                 ├─ schedule     kills at any time or at the worst one (ambush), stops, lost disks and nodes,
 //!                 │               cut, torn, one-way and late links, slow, hanging and full disks, stalled groups,
 //!                 │               clocks, idle periods, nodes that join, a store that is away, slow or fails, and
@@ -41,6 +42,7 @@ mod meter;
 mod prometheus;
 mod promises;
 mod reader;
+mod records_model;
 mod rulers;
 mod running;
 mod schedule;
@@ -118,7 +120,7 @@ fn say(line: &str) {
 }
 
 fn bug_named(name: &str) -> Option<Bug> {
-    Bug::ALL.into_iter().find(|bug| format!("{bug:?}") == name)
+    Bug::ALL.into_iter().chain(Bug::OF_GOING_BACK).find(|bug| format!("{bug:?}") == name)
 }
 
 /// Runs what follows from `seed`, with faults for so long, in a process of its own.
@@ -370,4 +372,19 @@ fn planted_bugs_are_found() {
     });
     let missed = missed.into_inner();
     assert!(missed.is_empty(), "not found by {seeds} seeds: {missed:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn going_back_finds_the_planted_bugs_of_merges() {
+    let missed = Mutex::new(Vec::new());
+    on_all_cores(&Bug::OF_GOING_BACK, |bug| {
+        let seeds = (0..20).map(|nth| 2 + nth * 10);
+        let mut tried = seeds.map(|seed| (seed, simulate(seed, 90, Some(*bug))));
+        match tried.find(|(_, outcome)| !outcome.violations.is_empty()) {
+            Some((seed, found)) => say(&format!("found\t{bug:?}\t{seed}\t{}", found.violations[0])),
+            None => missed.lock().push(*bug),
+        }
+    });
+    assert_eq!(missed.into_inner(), []);
 }

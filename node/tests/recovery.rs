@@ -102,11 +102,12 @@ fn has_problem(node: &Varve, kind: &str) -> bool {
     page.contains(&format!("varve_problem{{kind=\"{kind}\"}} 1"))
 }
 
-/// Uploads an Alertmanager configuration with the receiver `on-call`.
-fn upload_configuration(node: &Varve) {
+/// Uploads an Alertmanager configuration with one receiver.
+fn upload_configuration(node: &Varve, receiver: &str) {
     let url = format!("{}{CONFIGURATION_PATH}", node.url());
-    let body = "alertmanager_config: '{route: {receiver: on-call}, receivers: [{name: on-call}]}'";
-    eventually("the upload", || ureq::post(&url).send(body).map_err(|error| error.to_string()));
+    let config = format!("{{route: {{receiver: {receiver}}}, receivers: [{{name: {receiver}}}]}}");
+    let body = format!("alertmanager_config: '{config}'");
+    eventually("the upload", || ureq::post(&url).send(&body).map_err(|error| error.to_string()));
 }
 
 fn silence(node: &Varve, comment: &str) {

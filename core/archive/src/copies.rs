@@ -5,6 +5,7 @@
 //!  copies/samples/<lineage>_<partition>/<N>_….parquet   the samples of copy N, in the inbox's format
 //!                                       <N>.json        its manifest: all objects that are still needed
 //!  copies/state/<lineage>/<N>.json                      rules, alerts, silences
+//!  copies/state/orphans/                                the same, of logs that have gone back
 //! ```
 //!
 //! **Invariant.** The objects that a manifest lists, the inbox and the tables together have every sample that the partition
@@ -15,6 +16,7 @@
 
 mod buffer;
 mod coverage;
+mod history;
 mod label_cache;
 mod manifest;
 mod name;
@@ -22,6 +24,7 @@ mod orphans;
 mod partition;
 mod secrets;
 mod state;
+mod state_orphans;
 
 use std::collections::BTreeMap;
 
@@ -33,13 +36,15 @@ use object_store::path::Path;
 
 pub use self::buffer::CopyBuffer;
 pub use self::coverage::{CopyCoverage, CopyGap, CopyInventory};
+pub use self::history::{LogHistory, LogPosition};
 pub use self::label_cache::LabelCache;
 pub use self::manifest::CopyManifest;
 pub use self::name::{CopiedDay, lineage};
 pub use self::orphans::RecoveryProgress;
 pub use self::partition::{ArchivedClosings, CopyDirectory, CopyPlan};
 pub use self::secrets::{SecretsError, SecretsKey};
-pub use self::state::{ClusterState, SECRET_PREFIX, StateVersion, StoredState};
+pub use self::state::{ClusterState, RecordRevisions, SECRET_PREFIX, StateVersion, StoredState};
+pub use self::state_orphans::{StateOrphan, StateOrphans};
 use crate::error::ArchiveError;
 use crate::hand_over::Shipment;
 use crate::inbox::{Inbox, ShipmentFile, ShipmentObject, ShipmentWriter};

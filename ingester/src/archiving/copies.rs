@@ -1,25 +1,25 @@
 //! Recovery copies: each leader regularly copies its partition's new samples to the archive ([`samples`]), and the leader of
 //! partition 0 copies rules, alerts and silences when they change ([`state`]). [`archive::copies`] has the rules.
 //!
-//! Copying starts and stops together with hand-over, so only a node that holds its lease writes. It proposes nothing to any
-//! log, and no write waits for it. A node runs one incremental and one full copy at a time, so that a long copy of one
+//! Copying starts and stops together with hand-over, so only a node that holds its lease writes. Apart from a merge, it proposes
+//! nothing to any log, and no write waits for it. A node runs one incremental and one full copy at a time, so that a long copy of one
 //! partition does not delay the others.
 //!
 //! A node that stops writes a [`last_copy`]. One whose logs have gone back first protects the existing copies ([`recovery`]).
 
 mod last_copy;
-pub(crate) mod last_start;
-mod newer_state;
-mod recovery;
+pub(crate) mod recovery;
+mod released;
 mod samples;
 mod state;
+mod state_merge;
 pub(crate) mod status;
-mod unread_secrets;
+mod three_way;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use archive::copies::{RecoveryCopies, SecretsKey};
@@ -39,10 +39,10 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::last_copy::CopyRole;
-use self::recovery::OpenedLogs;
 use self::samples::PreviousCopy;
+use self::state::WrittenState;
+use self::state_merge::MergeOutcome;
 use self::status::{CopyStatus, Subject};
-use self::unread_secrets::UnreadSecrets;
 use crate::archiving::Archiver;
 use crate::partitions::LocalPartition;
 
@@ -59,12 +59,6 @@ pub(crate) struct NodeCopies {
     pub(crate) status: CopyStatus,
     secrets_key: Option<SecretsKey>,
     started_ms: i64,
-    previous_start_ms: AtomicI64,
-    opened: OnceLock<OpenedLogs>,
-    /// Whether the stored state may have edits that the log of partition 0 has lost.
-    may_lack_edits: AtomicBool,
-    /// Set by a merge, until the next copy of the state.
-    unread_secrets: Mutex<Option<UnreadSecrets>>,
     /// Set until the orphans are merged.
     recovery: ProblemHandle,
     /// Whether the node is still trying to get a shared archive, and the lease to write to it.
@@ -83,8 +77,11 @@ pub(crate) struct Copier {
     status: CopyStatus,
     /// Each is locked while its partition is copied.
     last: Mutex<BTreeMap<PartitionId, Arc<AsyncMutex<Option<PreviousCopy>>>>>,
-    /// The position in the log at which this copier last wrote the state.
-    written_state: Mutex<Option<state::LogPosition>>,
+    written_state: Mutex<Option<Arc<WrittenState>>>,
+    /// The result of the last merge of the state's orphans.
+    merge: Mutex<MergeOutcome>,
+    /// Locked while the state is copied.
+    state_turn: AsyncMutex<()>,
     /// Locked while a copy is planned, and during an incremental one.
     incremental: AsyncMutex<()>,
     /// Locked during a copy that may have hours of samples.
@@ -115,20 +112,11 @@ impl NodeCopies {
             status,
             secrets_key,
             started_ms: context.clock.now_ms(),
-            previous_start_ms: AtomicI64::new(i64::MIN),
-            opened: OnceLock::new(),
-            may_lack_edits: AtomicBool::new(false),
-            unread_secrets: Mutex::default(),
             recovery: context.problems.handle(ProblemKind::RecoveryInProgress).logged(),
             awaits_archive: AtomicBool::new(false),
             running: Mutex::default(),
             recovering: Mutex::default(),
         }
-    }
-
-    /// See [`last_start`].
-    pub(crate) fn set_previous_start(&self, started_ms: i64) {
-        self.previous_start_ms.store(started_ms, Ordering::Relaxed);
     }
 
     /// Stops copying to the archive, and abandons a copy that is in progress.
@@ -220,6 +208,8 @@ impl Copier {
             status,
             last: Mutex::default(),
             written_state: Mutex::default(),
+            merge: Mutex::default(),
+            state_turn: AsyncMutex::default(),
             incremental: AsyncMutex::default(),
             full: AsyncMutex::default(),
             started: Instant::now(),

@@ -24,6 +24,7 @@ use model::records::limits::WRITE_BYTES_MAX;
 use tracing::info;
 
 use crate::control_plane::opening::{Opened, run_blocking};
+use crate::coordination::records::MERGED_PREFIX;
 use crate::error::Error;
 use crate::level;
 use crate::meta::MetaCommand;
@@ -98,7 +99,7 @@ impl PreparedRestore {
                 group.execute(encode_deletes(&self.deletes).into()).await?;
             }
             if *id == RECORDS_PARTITION {
-                for write in writes_of(&self.records) {
+                for write in writes_of(&self.records, self.lineage) {
                     group.execute(encode_record_write(&write).into()).await?;
                 }
             }
@@ -109,7 +110,7 @@ impl PreparedRestore {
 }
 
 /// Divides records into log entries of the usual size.
-fn writes_of(records: &[(String, Bytes)]) -> Vec<RecordWrite> {
+fn writes_of(records: &[(String, Bytes)], lineage: u32) -> Vec<RecordWrite> {
     let (mut writes, mut room) = (Vec::<RecordWrite>::new(), 0);
     for record in records {
         let bytes = record.0.len() + record.1.len();
@@ -120,6 +121,12 @@ fn writes_of(records: &[(String, Bytes)]) -> Vec<RecordWrite> {
         room = room.saturating_sub(bytes);
         if let Some(write) = writes.last_mut() {
             write.puts.push(record.clone());
+        }
+    }
+    // An earlier merge may have left a newer configuration in the archive, which only a user's change may discard.
+    if records.iter().any(|(key, _)| key.starts_with(MERGED_PREFIX)) {
+        for (number, write) in writes.iter_mut().enumerate() {
+            write.puts.push((format!("{MERGED_PREFIX}restore_{lineage}_{number}"), Bytes::new()));
         }
     }
     writes
@@ -134,7 +141,7 @@ mod tests {
         let value = Bytes::from(vec![0; 60_000]);
         let records: Vec<_> =
             (0..100).map(|at| (format!("silence/a/{at}"), value.clone())).collect();
-        let writes = writes_of(&records);
+        let writes = writes_of(&records, 1);
         assert!(writes.iter().all(|write| write.check_size().is_ok()));
         assert_eq!(writes.into_iter().flat_map(|write| write.puts).collect::<Vec<_>>(), records);
     }

@@ -44,6 +44,9 @@ use rulers::EnlistedRulers;
 use session::Session;
 use units::CLAIM_KEY;
 
+/// Begins the keys that record the merge or the restore of a recovery copy.
+pub(crate) const MERGED_PREFIX: &str = "merged/";
+
 /// How long a follower hears nothing without news.
 const SIGN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -232,7 +235,11 @@ impl Follower {
                 // Not kept while nothing happens: the replica may have to go.
                 let group = self.records.led_group().map_err(NodeError::into_failure)?;
                 group.machine().records(|records, revision| {
-                    (records.news(&self.prefix, self.known, revision), revision)
+                    // After a merge, rulers of every version must compare all records with their alerts.
+                    let is_merged =
+                        |known| records.below(MERGED_PREFIX).any(|it| it.revision > known);
+                    let known = self.known.filter(|known| !is_merged(*known));
+                    (records.news(&self.prefix, known, revision), revision)
                 })
             };
             self.known = Some(revision);

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::Ingester;
 use crate::archiving::Archiver;
-use crate::archiving::copies::{NodeCopies, last_start};
+use crate::archiving::copies::NodeCopies;
 use crate::archiving::hand_over::status::HandOverStatus;
 use crate::archiving::meta_group::LocalMetaGroup;
 use crate::config::Config;
@@ -76,15 +76,12 @@ impl Ingester {
         progress.starting("opening the storage", 0, 0);
         let ballast = Ballast::of(storage_path);
         ballast.release();
-        let mut previous_start_ms = i64::MIN;
         let started = async {
             let storage = Storage::open(storage_path, context, lacks_nothing).await?;
-            previous_start_ms = last_start::replace(storage_path, context.clock.now_ms());
             let restore = PreparedRestore::load(storage_path)?;
             Self::start_on(storage, restore, config, context, measure, progress).await
         };
         let ingester = started.await.map_err(|error| error.at(storage_path, has_others))?;
-        ingester.archiver.copies.set_previous_start(previous_start_ms);
         let partitions = ingester.node.routes.current().partitions.len();
         if (1..configured as usize).contains(&partitions) {
             tracing::warn!(
@@ -155,8 +152,6 @@ impl Ingester {
             leaving: Mutex::default(),
             overdue: Mutex::default(),
         });
-        // No request is served yet, so no part has proposed anything to a partition for one.
-        archiver.note_opened_logs();
         let ingester = Arc::new(Self {
             deletes: Arc::clone(&archiver.deletes),
             archive: Arc::new(archive_node(&archiver, membership.clone())),

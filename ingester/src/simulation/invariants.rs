@@ -37,6 +37,11 @@ pub(super) struct Invariants {
 }
 
 impl Invariants {
+    /// Starts anew, without a site whose partitions are about to start empty.
+    pub(super) fn without(lost: usize) -> Self {
+        Self { lost: BTreeSet::from([lost]), ..Self::default() }
+    }
+
     /// Follows the cluster to `now`, where it has to be called after each step of the simulation.
     ///
     /// # Errors

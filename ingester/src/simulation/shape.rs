@@ -32,6 +32,8 @@ pub(super) enum Procedure {
     Recovery,
     /// The nodes judge each other's fitness, and one is sick for long enough to lose its work.
     Sickness,
+    /// Instead of the faults, a cluster with an archive goes back in time.
+    GoingBack,
 }
 
 impl Procedure {
@@ -39,6 +41,7 @@ impl Procedure {
     pub(super) const fn of(seed: u64) -> Option<Self> {
         match seed % 10 {
             3 | 5 => Some(Self::RetentionChanges),
+            2 => Some(Self::GoingBack),
             9 => Some(Self::Recovery),
             0 | 1 | 4 => Some(Self::Sickness),
             _ => None,
@@ -60,6 +63,12 @@ impl Shape {
     /// The fewest nodes of which two can be lost with the quorums of some partitions, but not that of the meta group.
     pub(super) const RECOVERABLE: Self =
         Self { founders: 5, nodes: 5, partitions: 4, ..Self::SMALLEST };
+
+    /// Three nodes with an archive. With one replica, each node has one partition.
+    pub(super) fn with_copies(dice: &mut SmallRng) -> Self {
+        let replication = if dice.random_bool(0.6) { 1 } else { 3 };
+        Self { partitions: 3, replication, has_archive: true, ..Self::SMALLEST }
+    }
 
     /// Mostly three nodes and three replicas: there every failure counts. Every other seed has an archive.
     pub(super) fn draw(seed: u64, dice: &mut SmallRng) -> Self {

@@ -1,6 +1,7 @@
 //! What a simulated node stands on: a disk that outlives its process, a clock, and a process now and then, with an
 //! ingester and a gateway as `node` has them.
 
+mod recovery;
 mod retention;
 mod web;
 
@@ -40,6 +41,7 @@ use crate::gate::{Disk, Measure};
 use crate::meta::{MetaCommand, MetaReply};
 use crate::planted::{self, Bug};
 use crate::role::Ingester;
+use recovery::RecoverySetting;
 use retention::RetentionSetting;
 
 /// When every simulation begins, in milliseconds since the Unix epoch.
@@ -88,6 +90,8 @@ pub(super) struct Site {
     disk: Mutex<Platter>,
     /// Only in a simulation that changes the retention.
     retention: Mutex<Option<RetentionSetting>>,
+    /// Only in a simulation that goes back in time.
+    recovery: Mutex<Option<RecoverySetting>>,
     clock: Arc<SimulatedClock>,
     /// How long a sync takes, in microseconds: something between the two.
     sync_us: Arc<Mutex<(u64, u64)>>,
@@ -180,6 +184,7 @@ impl Site {
             seed: seed.wrapping_add(at as u64 + 1),
             disk: Mutex::default(),
             retention: Mutex::default(),
+            recovery: Mutex::default(),
             clock: Arc::default(),
             sync_us: Arc::new(Mutex::new((SYNC_US_MIN, 2_000))),
             syncs: Arc::default(),
@@ -266,8 +271,9 @@ impl Site {
         let readiness = Readiness::new();
         let server = Server::bind(&web::config(), &context, &readiness).await?;
         let config = self.load_config();
+        let restore = self.prepared_restore();
         let started =
-            Ingester::start_on(storage, None, config, &context, measure, readiness.clone());
+            Ingester::start_on(storage, restore, config, &context, measure, readiness.clone());
         let ingester = started.await?;
         // Its replicas may lead while it waits to be ready.
         *self.running.lock() = Arc::downgrade(&ingester);
@@ -284,9 +290,12 @@ impl Site {
         let working = async {
             let obeying = self.execute(&ingester, orders);
             let Some(store) = self.archive.clone() else { return obeying.await };
-            ingester.hand_over(store.clone());
-            let compacting = compact(store, Arc::<SimulatedClock>::clone(&self.clock));
-            futures::future::join(obeying, compacting).await;
+            let archiving = async {
+                self.await_lease(&ingester, &store).await;
+                ingester.hand_over(store.clone());
+                compact(store.clone(), Arc::<SimulatedClock>::clone(&self.clock)).await;
+            };
+            futures::future::join(obeying, archiving).await;
         };
         futures::future::select(std::pin::pin!(working), stopped).await;
         readiness.stopping();

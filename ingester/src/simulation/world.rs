@@ -8,6 +8,7 @@ mod archived;
 mod counts;
 mod deaf;
 mod faults;
+mod going_back;
 mod interrupted;
 mod limits;
 mod outage;
@@ -136,8 +137,11 @@ struct World<'a> {
 pub(super) fn run(seed: u64, length: Duration) -> Report {
     let mut dice = SmallRng::seed_from_u64(seed);
     let procedure = Procedure::of(seed);
-    let recovers = procedure == Some(Procedure::Recovery);
-    let shape = if recovers { Shape::RECOVERABLE } else { Shape::draw(seed, &mut dice) };
+    let shape = match procedure {
+        Some(Procedure::Recovery) => Shape::RECOVERABLE,
+        Some(Procedure::GoingBack) => Shape::with_copies(&mut dice),
+        _ => Shape::draw(seed, &mut dice),
+    };
     let mut world = World::new(seed, shape, dice);
     let faults = world.live(length, procedure).unwrap_or_else(|violation| {
         world.history.borrow_mut().violate(violation.to_string());
@@ -191,6 +195,9 @@ impl World<'_> {
 
     /// The whole life of the cluster; returns how many faults it had.
     fn live(&mut self, length: Duration, procedure: Option<Procedure>) -> turmoil::Result<usize> {
+        if procedure == Some(Procedure::GoingBack) {
+            return self.go_back_in_time(length);
+        }
         let changes_retention = procedure == Some(Procedure::RetentionChanges);
         if changes_retention {
             self.model_retention();
@@ -254,6 +261,7 @@ impl World<'_> {
             if self.shape.scales() {
                 self.until("copy all regions", Self::has_copies)?;
             }
+            self.check_no_orphans()?;
         }
         self.until("agree", Self::agrees)?;
         self.audit();

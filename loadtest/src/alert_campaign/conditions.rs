@@ -1,9 +1,9 @@
 //! The conditions: for each, the flags of the nodes, and what happens to them.
 
 use self::Step::{
-    AddDeadTarget, AddFailingDiscovery, DeleteSeries, FillDisks, Healthy, Incident, KillMajority,
-    LimitMemory, LoseRules, MoveDirectories, PostAlert, Recover, RemoveJobs, Reported, Resolve,
-    RestartInTurn, Restore, Stop,
+    AddDeadTarget, AddFailingDiscovery, DeleteSeries, FillDisks, GoBack, Healthy, Incident,
+    KillMajority, LimitMemory, LoseRules, MoveDirectories, PostAlert, Recover, RemoveJobs,
+    Reported, Resolve, RestartInTurn, Restore, SaveDirectories, Stop,
 };
 
 pub(super) const CONDITIONS: &[Condition] = &[
@@ -44,6 +44,10 @@ pub(super) const CONDITIONS: &[Condition] = &[
         &[Stop, MoveDirectories, Recover(0), Incident, Resolve, Stop, Recover(0), Incident],
     ),
     Condition::new("restore", &[Stop, Restore, Recover(0), Healthy, Incident, Resolve]),
+    Condition::new(
+        "older-data",
+        &[Stop, SaveDirectories, Recover(0), Incident, Stop, GoBack, Incident, Resolve],
+    ),
     Condition::new(
         "rules-without-file",
         &[Stop, LoseRules, Recover(0), Incident, Resolve, Reported("VarveRulesWithoutFile")],
@@ -118,6 +122,9 @@ pub(super) enum Step {
     PostAlert,
     /// Replaces the data directories with copies, as if on other machines.
     MoveDirectories,
+    SaveDirectories,
+    /// Ends the incident, and starts the nodes on the saved directories, which lack it. Waits for the resolutions.
+    GoBack,
     /// Restores the archive to empty disks.
     Restore,
     /// Waits until the cluster reports no problem. A restore is an outage until then.
@@ -144,6 +151,6 @@ impl Condition {
     }
 
     pub(super) fn needs_archive(&self) -> bool {
-        self.steps.contains(&MoveDirectories) || self.steps.contains(&Restore)
+        self.steps.iter().any(|step| matches!(step, MoveDirectories | GoBack | Restore))
     }
 }

@@ -51,6 +51,8 @@ pub(super) struct Trial {
     down: Vec<usize>,
     /// The alerts that have to fire between incidents.
     standing: Vec<&'static str>,
+    /// Notifications are compared from this time on.
+    since_ms: i64,
 }
 
 impl Trial {
@@ -101,13 +103,16 @@ impl Trial {
             webhook,
             down: (0..nodes).collect(),
             standing: STANDING_ALERTS.to_vec(),
+            since_ms: 0,
         })
     }
 
     /// Also writes the times of all pages and resolutions to the file `timelines`.
     pub(super) fn run(mut self, condition: &Condition) -> anyhow::Result<Differences> {
         self.start().context("start")?;
-        let (since_ms, clients, is_over) = (now_ms(), self.clients(), AtomicBool::new(false));
+        self.since_ms = now_ms();
+        let clients = self.clients();
+        let is_over = AtomicBool::new(false);
         let performed = thread::scope(|scope| {
             let (clients, is_over) = (&clients, &is_over);
             let send = |status| scope.spawn(move || flood(clients, status, is_over));
@@ -122,7 +127,7 @@ impl Trial {
         let (prometheus, varve) = (self.reference_timeline(), self.timeline());
         let text = format!("Prometheus: {prometheus:#?}\nVarve: {varve:#?}\n");
         fs::write(self.path("timelines"), text)?;
-        performed.and_then(|()| judge::compare(&prometheus, &varve, since_ms))
+        performed.and_then(|()| judge::compare(&prometheus, &varve, self.since_ms))
     }
 
     fn start(&mut self) -> anyhow::Result<()> {
@@ -166,6 +171,8 @@ impl Trial {
             Step::Recover(seconds) => self.recover(Duration::from_secs(seconds)),
             Step::PostAlert => self.post_alert(),
             Step::MoveDirectories => self.move_directories(),
+            Step::SaveDirectories => self.site.save(&self.down),
+            Step::GoBack => self.go_back(),
             Step::Restore => self.restore(),
             Step::Healthy => self.await_health(),
             Step::LoseRules => {
@@ -247,13 +254,28 @@ impl Trial {
         Ok(())
     }
 
+    fn go_back(&mut self) -> anyhow::Result<()> {
+        self.site.put_back(&self.down)?;
+        self.targets.set_failing(false);
+        self.start_nodes()?;
+        self.site.run("archive take-over", [self.archive_flag()?])?;
+        self.await_health()?;
+        self.await_firing(&[])?;
+        // The resolutions have waited for the operator.
+        self.since_ms = now_ms();
+        Ok(())
+    }
+
     fn restore(&self) -> anyhow::Result<()> {
-        let ArchivePlace::Shared(url) = &self.settings.archive else {
-            return Err(anyhow!("there is no archive"));
-        };
         self.site.wipe(&self.down)?;
-        let flags = [format!("--archive.url={url}"), self.site.storage_flag(0)];
-        self.site.run("archive restore --apply", flags)
+        self.site.run("archive restore --apply", [self.archive_flag()?, self.site.storage_flag(0)])
+    }
+
+    fn archive_flag(&self) -> anyhow::Result<String> {
+        match &self.settings.archive {
+            ArchivePlace::Shared(url) => Ok(format!("--archive.url={url}")),
+            _ => Err(anyhow!("there is no archive")),
+        }
     }
 
     fn remove_jobs(&mut self) -> anyhow::Result<()> {

@@ -240,7 +240,7 @@ fn a_former_leader_keeps_a_recovery_copy_that_it_cannot_decrypt() {
     let last = with_key(nodes.remove(2)).started();
     nodes.push(last);
     // Each node writes a copy of the state. Only the third node has the key.
-    upload_configuration(&nodes[0]);
+    upload_configuration(&nodes[0], "on-call");
     for node in &nodes[..2] {
         move_partition_0_to(node);
         node.await_log("recovery copies leave out Alertmanager configurations");

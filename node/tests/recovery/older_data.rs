@@ -128,8 +128,9 @@ fn a_take_over_merges_copies_shipments_and_edits_and_a_crash_needs_no_recovery()
     await_eq("the silences", &vec!["lost".to_owned(), "new".to_owned()], || silences(&node));
 }
 
-/// A stopped node on a backup. Only its archive has the receiver `on-call` and the silence `lost`.
-fn node_with_a_lost_configuration(site: &Site) -> Varve {
+/// A stopped node on a backup, which has a configuration if `has_older`. Only its archive has the receiver `on-call` and the
+/// silence `lost`.
+fn node_with_a_lost_configuration(site: &Site, has_older: bool) -> Varve {
     let archive = site.path("archive");
     let key = site.path("key");
     fs::write(&key, "0123456789abcdef".repeat(4)).expect("there is room");
@@ -141,14 +142,21 @@ fn node_with_a_lost_configuration(site: &Site) -> Varve {
     let mut node = site.node("node", &variables);
     node.start();
     site.write(&node, "kept", 0..1);
-    site.await_copies(0);
+    post_rule_group(&node, "earlier");
+    if has_older {
+        upload_configuration(&node, "former");
+    }
+    let flags = ["--archive.url", &archive, "--archive.secrets-key-file", &key];
+    node.await_that("a first copy", || {
+        site.restore("unused", &flags).is_ok_and(|report| report["copied_until_ms"].is_i64())
+    });
     node.kill();
     let backup = site.path("backup");
     copy_directory(&node.data, &backup);
     node.start();
-    upload_configuration(&node);
+    upload_configuration(&node, "on-call");
+    post_rule_group(&node, "later");
     silence(&node, "lost");
-    let flags = ["--archive.url", &archive, "--archive.secrets-key-file", &key];
     node.await_that("a copy with the silence", || {
         site.restore("unused", &flags).is_ok_and(|report| report["silences"] == 1)
     });
@@ -166,12 +174,17 @@ fn an_alertmanager_configuration_returns_after_a_take_over_with_the_wrong_secret
     let archive = site.path("archive");
     let wrong_key = site.path("wrong-key");
     fs::write(&wrong_key, "f".repeat(64)).unwrap();
-    let mut node = node_with_a_lost_configuration(&site).with_variable(KEY_VARIABLE, &wrong_key);
+    let mut node =
+        node_with_a_lost_configuration(&site, true).with_variable(KEY_VARIABLE, &wrong_key);
     node.start();
     node.await_archive("read-only");
     eventually("the take-over", || ask(&["archive", "take-over", "--archive.url", &archive]));
     await_eq("the silence", &vec!["lost".to_owned()], || silences(&node));
     node.await_status("--archive.secrets-key-file");
+    assert!(node.get(CONFIGURATION_PATH).1.contains("former"));
+    await_eq("the rule groups", &[true, true], || rule_groups(&node));
+    ureq::delete(format!("{}/config/v1/rules/team/later", node.url())).call().unwrap();
+    varve(&["backup", &site.path("later-backup"), "--url", &node.url()]);
     // The log becomes longer than the one that was copied.
     (0..100).for_each(|at| site.write(&node, &format!("other_{at}"), 0..1));
     await_eq("the end of the recovery", &false, || has_problem(&node, "recovery_in_progress"));
@@ -180,7 +193,11 @@ fn an_alertmanager_configuration_returns_after_a_take_over_with_the_wrong_secret
     let mut node = node.with_variable(KEY_VARIABLE, &site.path("key"));
     node.start();
     await_eq("the configuration", &true, || node.get(CONFIGURATION_PATH).1.contains("on-call"));
-    node.await_that("a new copy", || node.get("/api/v1/status/archive").1.contains("encrypted"));
+    assert_eq!(rule_groups(&node), [true, false], "the rest of the copy is merged only once");
+    node.await_status("all is well");
+    let orphans =
+        || fs::read_dir(format!("{archive}/copies/state/orphans")).map_or(0, Iterator::count);
+    await_eq("the orphans", &0, orphans);
 }
 
 #[test]
@@ -188,7 +205,7 @@ fn an_alertmanager_configuration_returns_after_a_take_over_with_the_wrong_secret
 fn an_alertmanager_configuration_returns_after_two_starts_from_older_data() {
     let site = Site::new();
     let archive = site.path("archive");
-    let mut node = node_with_a_lost_configuration(&site);
+    let mut node = node_with_a_lost_configuration(&site, false);
     node.start();
     // The first silence of a tenant without a configuration writes the placeholder.
     silence(&node, "new");

@@ -7,6 +7,7 @@ use model::{Day, PartitionId, Region, TimestampMs};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
+use super::LogPosition;
 use super::name::{self, CopiedDay};
 use crate::error::ArchiveError;
 use crate::hand_over::PartitionLog;
@@ -26,6 +27,8 @@ pub struct CopyManifest {
     pub number: u64,
     /// The samples up to this entry are copied.
     pub entry: u64,
+    /// An applied entry at or after `entry`, which identifies the log. Version 0.5.0 and earlier ones wrote none.
+    pub position: Option<LogPosition>,
     /// They include all that were acknowledged by this time.
     pub taken_ms: i64,
     /// The configured time between two copies.
@@ -53,6 +56,8 @@ struct Object {
     partition: PartitionId,
     generation: u64,
     entry: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    position: Option<LogPosition>,
     taken_ms: i64,
     interval_ms: u64,
     #[serde(rename = "slots")]
@@ -75,6 +80,7 @@ impl CopyManifest {
             log,
             number: 0,
             entry: 0,
+            position: None,
             taken_ms: 0,
             interval_ms: 0,
             region: Region::default(),
@@ -113,6 +119,7 @@ impl CopyManifest {
             partition: self.log.partition,
             generation: self.log.generation,
             entry: self.entry,
+            position: self.position,
             taken_ms: self.taken_ms,
             interval_ms: self.interval_ms,
             region: self.region.to_string(),
@@ -144,6 +151,7 @@ impl CopyManifest {
             log,
             number: name::number_of(path)?,
             entry: object.entry,
+            position: object.position,
             taken_ms: object.taken_ms,
             interval_ms: object.interval_ms,
             region: Region::parse(&object.region)?,

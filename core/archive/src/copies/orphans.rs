@@ -42,14 +42,6 @@ impl CopyInventory {
         let mut manifests = self.manifests.iter().filter(|it| directory_of(it.log) == own);
         manifests.any(|manifest| object.copy.number < manifest.orphans_before)
     }
-
-    /// Whether `partition` has gone back, and has not been copied since.
-    #[must_use]
-    pub fn has_just_gone_back(&self, lineage: u32, partition: PartitionId) -> bool {
-        let mut own =
-            self.manifests.iter().filter(|it| directory_of(it.log) == (lineage, partition));
-        own.any(|manifest| manifest.orphans_before == manifest.number)
-    }
 }
 
 impl RecoveryCopies {

@@ -104,6 +104,12 @@ impl ArchivedClosings {
 }
 
 impl CopyDirectory {
+    /// The newest readable manifest.
+    #[must_use]
+    pub const fn manifest(&self) -> Option<&CopyManifest> {
+        self.manifest.as_ref()
+    }
+
     /// When the last complete copy began.
     #[must_use]
     pub fn taken_ms(&self) -> Option<i64> {
@@ -205,6 +211,7 @@ impl CopyDirectory {
         (!is_done).then_some(CopyManifest {
             number,
             entry: 0,
+            position: None,
             orphans_before: number,
             objects,
             ..previous

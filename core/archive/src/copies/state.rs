@@ -1,5 +1,7 @@
 //! Copies of the cluster's state: rule groups, alerts, silences, notifications and enabled features. Each is complete.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -7,7 +9,7 @@ use model::Failure;
 use object_store::path::Path;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{RecoveryCopies, SecretsError, SecretsKey, name};
+use super::{LogHistory, RecoveryCopies, SecretsError, SecretsKey, name};
 use crate::blocking::spawn_blocking;
 use crate::error::ArchiveError;
 use crate::{checksum, sealed_json};
@@ -15,7 +17,7 @@ use crate::{checksum, sealed_json};
 /// Begins the keys of the records that are never stored in plain text: Alertmanager configurations.
 pub const SECRET_PREFIX: &str = "unit/notify/";
 
-const STATE: &str = "copies/state/";
+pub(super) const STATE: &str = "copies/state/";
 const FORMAT: u32 = 1;
 
 /// Older copies that are kept, in case the newest one is damaged.
@@ -34,6 +36,19 @@ pub struct ClusterState {
     pub revision: Option<u64>,
     /// How many replicas that partition had. `None` likewise.
     pub replicas: Option<usize>,
+    /// The history of that partition's log. Unknown if version 0.5.0 or an earlier one wrote the copy.
+    pub history: LogHistory,
+    /// The revisions of each record, including secret ones. Empty if the history is unknown.
+    pub revisions: BTreeMap<String, RecordRevisions>,
+}
+
+/// The log entries that have written a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RecordRevisions {
+    /// The earliest entry at which the record is known to have existed.
+    pub created: u64,
+    /// The entry of its last change.
+    pub changed: u64,
 }
 
 /// A copy of the state.
@@ -47,7 +62,7 @@ pub struct StoredState {
     pub secret_keys: Vec<String>,
     /// Newer copies, which are damaged.
     pub damaged: Vec<Path>,
-    secrets: Option<Bytes>,
+    pub(super) secrets: Option<Bytes>,
 }
 
 /// The name of the next copy. The state must be read after this was chosen, so that a higher number has a newer state.
@@ -66,6 +81,11 @@ struct Object {
     revision: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replicas: Option<usize>,
+    #[serde(default, skip_serializing_if = "LogHistory::is_unknown")]
+    history: LogHistory,
+    /// For `records`, and then for `secret_keys`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    revisions: Vec<[u64; 2]>,
     features: Vec<String>,
     records: Vec<(String, Base64)>,
     secret_keys: Vec<String>,
@@ -166,35 +186,48 @@ impl RecoveryCopies {
     }
 }
 
+impl RecordRevisions {
+    /// A record that counts as newer than every entry.
+    pub const UNKNOWN: Self = Self { created: u64::MAX, changed: u64::MAX };
+}
+
+impl StateVersion {
+    /// The name of the copy.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        self.path.as_ref()
+    }
+
+    /// Whether the copy at `path` is the one that this one supersedes.
+    #[must_use]
+    pub fn follows(&self, path: &str) -> bool {
+        self.older.last().is_some_and(|last| last.as_ref() == path)
+    }
+}
+
 impl ClusterState {
     pub(super) fn encode(
-        self,
+        mut self,
         path: &Path,
         key: Option<&SecretsKey>,
     ) -> Result<Vec<u8>, ArchiveError> {
-        let Self { records, features, taken_ms, revision, replicas } = self;
-        let records = records.into_iter().map(|(key, value)| (key, Base64(value)));
-        let (secret, records): (Vec<_>, Vec<_>) =
-            records.partition(|(key, _)| key.starts_with(SECRET_PREFIX));
+        let is_secret = |(key, _): &mut (String, Bytes)| key.starts_with(SECRET_PREFIX);
+        let secret = wrapped(self.records.extract_if(.., is_secret).collect());
         let secrets = key.filter(|_| !secret.is_empty()).map(|key| {
             let encrypted = serde_json::to_vec(&secret).ok().and_then(|text| key.encrypt(text));
-            encrypted.map(|bytes| Base64(bytes.into())).ok_or_else(|| ArchiveError::Unfit {
+            encrypted.map(Bytes::from).ok_or_else(|| ArchiveError::Unfit {
                 object: path.clone(),
                 what: "its secrets cannot be encrypted".to_owned(),
             })
         });
-        let object = Object {
-            format: FORMAT,
-            taken_ms,
-            revision,
-            replicas,
-            features,
-            records,
+        let stored = StoredState {
+            path: path.clone(),
+            state: self,
             secret_keys: secret.into_iter().map(|(key, _)| key).collect(),
+            damaged: Vec::new(),
             secrets: secrets.transpose()?,
-            checksum: checksum::UNSEALED.to_owned(),
         };
-        sealed_json::encode(path, &object)
+        stored.encode(path)
     }
 }
 
@@ -215,25 +248,54 @@ impl StoredState {
         records.map(unwrapped).ok_or(SecretsError::WrongKey)
     }
 
+    pub(super) fn encode(self, path: &Path) -> Result<Vec<u8>, ArchiveError> {
+        let ClusterState { records, features, taken_ms, revision, replicas, history, revisions } =
+            self.state;
+        let keys = records.iter().map(|(key, _)| key).chain(&self.secret_keys);
+        let revisions = keys.map_while(|key| revisions.get(key));
+        let object = Object {
+            format: FORMAT,
+            taken_ms,
+            revision,
+            replicas,
+            history,
+            revisions: revisions.map(|it| [it.created, it.changed]).collect(),
+            features,
+            records: wrapped(records),
+            secret_keys: self.secret_keys,
+            secrets: self.secrets.map(Base64),
+            checksum: checksum::UNSEALED.to_owned(),
+        };
+        sealed_json::encode(path, &object)
+    }
+
     pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, ArchiveError> {
         let damaged = |reason: String| ArchiveError::Damaged { object: path.clone(), reason };
-        let Object {
-            taken_ms, revision, replicas, features, records, secret_keys, secrets, ..
-        } = sealed_json::decode(path, bytes, FORMAT, damaged)?;
+        let object: Object = sealed_json::decode(path, bytes, FORMAT, damaged)?;
+        let keys = object.records.iter().map(|(key, _)| key).chain(&object.secret_keys);
+        let revisions = object.revisions.into_iter();
+        let revisions = revisions.map(|[created, changed]| RecordRevisions { created, changed });
+        let state = ClusterState {
+            revisions: keys.cloned().zip(revisions).collect(),
+            records: unwrapped(object.records),
+            features: object.features,
+            taken_ms: object.taken_ms,
+            revision: object.revision,
+            replicas: object.replicas,
+            history: object.history,
+        };
         Ok(Self {
             path: path.clone(),
-            state: ClusterState {
-                records: unwrapped(records),
-                features,
-                taken_ms,
-                revision,
-                replicas,
-            },
-            secret_keys,
+            state,
+            secret_keys: object.secret_keys,
             damaged: Vec::new(),
-            secrets: secrets.map(|Base64(bytes)| bytes),
+            secrets: object.secrets.map(|Base64(bytes)| bytes),
         })
     }
+}
+
+fn wrapped(records: Vec<(String, Bytes)>) -> Vec<(String, Base64)> {
+    records.into_iter().map(|(key, value)| (key, Base64(value))).collect()
 }
 
 fn unwrapped(records: Vec<(String, Base64)>) -> Vec<(String, Bytes)> {

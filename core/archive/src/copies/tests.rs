@@ -143,13 +143,11 @@ async fn orphans_stay_until_a_compactor_deletes_them_and_are_no_gap_afterwards()
     leader.copy(10).await;
     leader.begin(20).await;
     leader.copies.orphan_all().await.unwrap();
-    assert!(leader.inventory().await.has_just_gone_back(0, LOG.partition));
     assert_eq!(leader.copy(30).await, [(0, 10), (10, 20), (0, 30)]);
     let shipment = leader.close(31, 99_000);
     leader.inbox.push(shipment);
     assert_eq!(leader.copy(40).await, [(0, 10), (10, 20), (30, 40)]);
     let inventory = leader.inventory().await;
-    assert!(!inventory.has_just_gone_back(0, LOG.partition));
     leader.copies.delete_orphans(inventory.orphans().cloned().collect()).await.unwrap();
     assert_eq!(leader.inventory().await.coverage().gaps, []);
     assert_eq!(leader.copy(50).await, [(30, 40), (40, 50)]);
@@ -387,6 +385,48 @@ async fn the_newest_readable_state_of_three_applies() {
     assert!(copies.newest_state().await.unwrap_err().is_damage());
 }
 
+#[tokio::test]
+async fn orphans_of_the_state_are_not_rotated_and_keep_their_secrets() {
+    let store = TestStore::default();
+    let copies = RecoveryCopies::new(store.open());
+    let history = LogHistory::of([LogPosition { term: 7, index: 9 }]);
+    let revisions = |keys: &[&str]| -> BTreeMap<String, RecordRevisions> {
+        let of = |changed| RecordRevisions { created: 1, changed };
+        keys.iter().map(ToString::to_string).zip((2..).map(of)).collect()
+    };
+    let write = async |taken_ms| {
+        let revisions = revisions(&["silence/a/1", "unit/notify/a"]);
+        let state = ClusterState { history: history.clone(), revisions, ..state(taken_ms) };
+        let version = copies.next_state(0).await.unwrap();
+        copies.write_state(version, state, key(KEY).ok()).await.unwrap().unwrap();
+        copies.newest_state().await.unwrap().unwrap()
+    };
+    let first = write(1).await;
+    assert_eq!(first.state.revisions["unit/notify/a"].changed, 3);
+    store.set_corrupting(true);
+    assert!(copies.keep_state(first.clone(), 0).await.unwrap_err().is_damage());
+    store.set_corrupting(false);
+    for stored in [&first, &first, &write(2).await] {
+        copies.keep_state(stored.clone(), 0).await.unwrap();
+    }
+    copies.keep_secrets(&first, revisions(&["unit/notify/a"]), history.clone(), 3).await.unwrap();
+    for taken_ms in 3..9 {
+        assert_eq!(write(taken_ms).await.state.taken_ms, taken_ms);
+    }
+
+    let orphans = copies.state_orphans().await.unwrap().readable;
+    let kinds = orphans.iter().map(|it| (it.is_remainder, it.lineage, it.stored.state.taken_ms));
+    assert_eq!(Vec::from_iter(kinds), [(true, 3, 1), (false, 0, 2), (false, 0, 1)]);
+    assert_eq!(orphans[2].stored.state, first.state);
+    assert_eq!(orphans[0].stored.state.records, []);
+    assert_eq!(orphans[0].stored.secrets(&key(KEY).unwrap()).unwrap(), state(1).records[1..]);
+    store.damage(&orphans[0].stored.path).await;
+    copies.delete_state_orphans(&[orphans[1].name.clone()]).await;
+    let left = copies.state_orphans().await.unwrap();
+    assert_eq!(left.readable, orphans[2..]);
+    assert_eq!(left.unreadable.len(), 1);
+}
+
 #[test]
 fn the_golden_objects_can_be_read() {
     let path = name::numbered(name::directory_of(LOG), 7);
@@ -395,8 +435,11 @@ fn the_golden_objects_can_be_read() {
     let (_, copy) = &manifest.objects[0];
     assert_eq!((manifest.entry, copy.from, copy.to, copy.newest_ms), (90, 40, 90, 2_000));
     assert_eq!(manifest.encode().unwrap(), golden);
-    let orphaned = CopyManifest { orphans_before: 7, ..manifest }.encode().unwrap();
-    assert!(str::from_utf8(&orphaned).unwrap().contains(r#"],"orphans_before":7,"objects":["#));
+    let position = Some(LogPosition { term: 5, index: 91 });
+    let newer = CopyManifest { orphans_before: 7, position, ..manifest }.encode().unwrap();
+    let newer = str::from_utf8(&newer).unwrap();
+    assert!(newer.contains(r#""entry":90,"position":{"term":5,"index":91},"#));
+    assert!(newer.contains(r#"],"orphans_before":7,"objects":["#));
     let stored = StoredState::decode(&path, include_bytes!("golden/state.json")).unwrap();
     let secrets = stored.secrets(&key(KEY).unwrap()).unwrap();
     let records = [stored.state.records.clone(), secrets].concat();

@@ -35,8 +35,6 @@ pub struct ChangedSamples {
     from: u64,
     /// No selected sample is older; the maximum if there is none.
     oldest_ms: TimestampMs,
-    /// From here on, samples are selected whatever their entry.
-    all_from_ms: TimestampMs,
 }
 
 /// A series that may have changed samples.
@@ -66,15 +64,6 @@ struct WindowRead {
 }
 
 impl ChangedSamples {
-    /// Also selects all samples that are newer than `t`.
-    #[must_use]
-    pub fn and_newer_than(self, t: TimestampMs) -> Self {
-        if t >= self.newest_ms {
-            return self;
-        }
-        Self { oldest_ms: self.oldest_ms.min(t + 1), all_from_ms: t + 1, ..self }
-    }
-
     /// The time range of the selected samples; empty if there are none.
     #[must_use]
     pub fn range(&self) -> TimeRange {
@@ -83,12 +72,6 @@ impl ChangedSamples {
 }
 
 impl Head {
-    /// The entry of the checkpoint or snapshot from which the head was loaded.
-    #[must_use]
-    pub fn restored_at(&self) -> u64 {
-        self.read().sealed.restored_at
-    }
-
     /// Selects what was stored after the entry `from`, up to now.
     #[must_use]
     pub fn changed_samples(&self, from: u64) -> ChangedSamples {
@@ -99,7 +82,6 @@ impl Head {
             dropped_before_ms: state.counters.dropped_before_ms,
             from,
             oldest_ms: state.changes.oldest_since(from),
-            all_from_ms: TimestampMs::MAX,
         }
     }
 
@@ -181,12 +163,11 @@ impl State {
         for (hour, stats) in self.sealed.windows().range(window_hour(oldest_ms)..) {
             let start_ms = i64::from(*hour) * HOUR_MS;
             let last = self.sealed.last_seals(*hour);
-            for (sealed_after, from_ms) in [(changed.from, oldest_ms), (0, changed.all_from_ms)] {
-                let range = TimeRange::new(start_ms.max(from_ms), start_ms + WINDOW_MS - 1);
-                if last.any > sealed_after && !range.is_empty() {
-                    let has_late = stats.late_chunks > 0 && last.late > sealed_after;
-                    reads.push(WindowRead { range, sealed_after, has_late });
-                }
+            let sealed_after = changed.from;
+            let range = TimeRange::new(start_ms.max(oldest_ms), start_ms + WINDOW_MS - 1);
+            if last.any > sealed_after && !range.is_empty() {
+                let has_late = stats.late_chunks > 0 && last.late > sealed_after;
+                reads.push(WindowRead { range, sealed_after, has_late });
             }
         }
         reads

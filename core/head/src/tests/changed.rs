@@ -111,7 +111,7 @@ proptest! {
 }
 
 #[test]
-fn a_copy_skips_what_was_sealed_before_unless_it_is_newer_than_a_given_time() {
+fn a_copy_skips_what_was_sealed_before() {
     let mut rig = TestHead::new();
     let times = [1, 3, 5, 7].map(|hour| BASE_MS + hour * HOUR_MS);
     write(&mut rig, &times.map(|t| Sample::float(0, t, 1)));
@@ -120,8 +120,7 @@ fn a_copy_skips_what_was_sealed_before_unless_it_is_newer_than_a_given_time() {
     write(&mut rig, &[Sample::float(0, times[3] + 1, 1)]);
     for _ in 0..2 {
         let changed = rig.head.changed_samples(from);
-        let count = |changed| copy(&rig.head, changed).values().flatten().count();
-        assert_eq!((count(changed), count(changed.and_newer_than(times[0]))), (2, 4));
+        assert_eq!(copy(&rig.head, changed).values().flatten().count(), 2);
         rig.compact();
         rig.crash();
     }

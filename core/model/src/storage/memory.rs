@@ -72,6 +72,14 @@ impl MemoryState {
         inner.current = inner.durable.clone();
     }
 
+    /// A copy of what is durable, like a snapshot of its volume.
+    #[must_use]
+    pub fn durable_copy(&self) -> Self {
+        let durable = self.inner.lock().durable.clone();
+        let inner = StateInner { current: durable.clone(), durable, unflushed: Vec::new() };
+        Self { inner: Mutex::new(inner), poisoned: AtomicU64::default() }
+    }
+
     fn write_ops(&self, ops: Vec<StateOp>) {
         let mut inner = self.inner.lock();
         for op in &ops {

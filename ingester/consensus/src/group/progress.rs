@@ -8,6 +8,7 @@ use model::storage::StorageError;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Group;
+use super::status::EntryId;
 use crate::raft_log::commands::LoggedCommands;
 
 /// Entries that a follower may lack although it keeps up: about what a busy group logs in a second.
@@ -41,11 +42,12 @@ impl<M: Machine> Group<M> {
         self.metrics().borrow_watched().last_applied.map(|applied| applied.index)
     }
 
-    /// When the leader that wrote the last applied entry up to `index` stood for election, by its term. That may be too late
-    /// if a clock was ahead. `None` if the entry precedes the recorded leader changes.
-    pub fn elected_ms(&self, index: u64) -> Option<model::TimestampMs> {
-        let bound = *self.checkpoints.term_bounds.lock().iter().rfind(|it| it.index <= index)?;
-        i64::try_from(bound.leader_id.term.0 / 1_000).ok()
+    /// The applied entries on both sides of the last 100 leader changes, and the last applied entry. Unlike the log, they are
+    /// never purged.
+    pub fn term_bounds(&self) -> Vec<EntryId> {
+        let applied = self.metrics().borrow_watched().last_applied;
+        let bounds = self.checkpoints.term_bounds.lock();
+        bounds.iter().copied().chain(applied).map(EntryId::from).collect()
     }
 
     /// The index of the last entry that a checkpoint on disk covers.

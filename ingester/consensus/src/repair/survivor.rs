@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use model::storage::StorageError;
+use openraft::vote::RaftTerm as _;
 
 use crate::codec;
 use crate::identity::{NodeIdentity, allow_bootstrap};
@@ -67,7 +68,9 @@ pub(crate) fn take_over(
         entries.push(Entry { log_id: first, payload: Payload::Membership(membership.clone()) });
     }
     let last = health.last.unwrap_or(first);
-    let leader_id = leader_in(last.leader_id.term.0.max(health.voted_term) + 1);
+    // A counted term could be one that the lost entries have used.
+    let term = last.leader_id.term.max(ElectionTerm(health.voted_term)).next();
+    let leader_id = leader_in(term.0);
     let commands = commands.into_iter().map(|command| Payload::Normal(Command(command)));
     let payloads = std::iter::once(Payload::Membership(membership)).chain(commands);
     for (index, payload) in (last.index + 1..).zip(payloads) {

@@ -50,6 +50,14 @@ impl MemoryLog {
         inner.current = inner.durable.clone();
     }
 
+    /// A copy of what is durable, like a snapshot of its volume.
+    #[must_use]
+    pub fn durable_copy(&self) -> Self {
+        let durable = self.inner.lock().durable.clone();
+        let inner = LogInner { current: durable.clone(), durable, ..LogInner::default() };
+        Self { inner: Mutex::new(inner) }
+    }
+
     /// How often a mark was put, by all groups together, whether it is still there or not.
     pub fn puts(&self, mark: Mark) -> u64 {
         self.inner.lock().puts.get(&mark).copied().unwrap_or_default()

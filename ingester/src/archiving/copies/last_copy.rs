@@ -2,7 +2,7 @@
 //!
 //! Every acknowledged sample was applied by the leader that acknowledged it. So each node copies the partitions that it has led,
 //! once its groups have stopped. That needs no quorum, which the last node of a cluster does not have: applied entries are
-//! committed, and a replica that has fewer than the store copies nothing.
+//! committed, and a replica supersedes only a copy that its own log continues.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -18,12 +18,12 @@ use model::{Failure, PartitionId, TimestampMs};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::recovery::log_history;
 use super::state::HOME;
-use super::{Copier, copy_failure};
+use super::{Copier, copy_failure, released};
 use crate::archiving::Archiver;
 use crate::archiving::hand_over::LeaderView;
 use crate::partitions::LocalPartition;
-use crate::status::membership::LEASE;
 
 /// The longest that the last copy delays a stop.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -71,19 +71,16 @@ impl CopyRole {
         local: &LocalPartition,
         previous_ms: Option<TimestampMs>,
     ) -> Option<TimestampMs> {
-        let status = &archiver.node.status;
-        if status.is_lost() || archiver.unfinished_recovery(local.id).is_some() {
+        if archiver.node.status.is_lost() || archiver.unfinished_recovery(local.id).is_some() {
             return None;
         }
         let now_ms = archiver.node.context.clock.now_ms();
         match self {
-            Self::Leader => {
-                local.group.ensure_linearizable().await.ok()?;
-                status.confirm_membership(Instant::now() + LEASE).await.ok().map(|()| now_ms)
-            }
+            Self::Leader => archiver.confirm_leader(local).await.then_some(now_ms),
             Self::Stopped { led_ms } => {
-                // It has all that preceded its last term. An earlier time would look like a log that has gone back.
-                let elected_ms = local.group.elected_ms(u64::MAX).map(|ms| ms.min(now_ms));
+                // It has all that preceded its last term. Version 0.5.0 would take an earlier time for a log that has gone back.
+                let last = log_history(local).end();
+                let elected_ms = last.map(|it| released::elected_ms(it.term).min(now_ms));
                 led_ms.max(previous_ms).or(Some(archiver.copies.started_ms)).max(elected_ms)
             }
         }
@@ -152,10 +149,7 @@ impl Archiver {
         for local in self.node.partitions.all().into_iter().filter(|local| !local.is_copy()) {
             let (role, has_led) =
                 (role_of(local.id), led.contains_key(&local.id) || local.appender.has_proposed());
-            if local.id == HOME
-                && copier.has_state_changed(&local).unwrap_or(has_led)
-                && !self.copies.may_lack_edits.load(Ordering::Relaxed)
-            {
+            if local.id == HOME && copier.has_state_changed(&local).unwrap_or(has_led) {
                 state = Some((local.clone(), role));
             }
             if has_led && copier.has_new_samples(&local) {

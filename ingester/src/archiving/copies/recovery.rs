@@ -1,22 +1,19 @@
 //! What a node does when the cluster's logs have gone back: it has the recovery copies merged before new ones supersede them.
 //!
-//! | the logs have gone back by | the copies are made orphans by |
-//! |---|---|
-//! | `varve cluster recover` | the surviving node, before it becomes the archive's owner |
-//! | `varve cluster remove --permanently-stopped` | the leader of each recovered partition, before its first copy |
-//! | a start on copies of the data directories | `varve archive take-over` |
-//! | `varve recover`, or the snapshot of a volume that still has its lease | a node whose log was shorter than the copies at its start, or is so at a copy |
-//! | a majority of the nodes on older data | a node that finds a later election at or before a copy's entry ([`Archiver::has_rewritten`]) |
+//! **A copy whose log entry is not in the history of a confirmed leader is an orphan, and an orphan is kept until it is merged.**
+//! Each leader checks the copy that it is about to supersede. One lost copy of samples makes orphans of all, because those of
+//! another partition have the series of one that was recently split from it. `varve cluster recover`, `varve archive take-over`
+//! and the recovery of a partition do the same.
 //!
-//! The problem `recovery_in_progress` is set until the orphans are merged and all partitions have the receipt.
+//! The problem `recovery_in_progress` is set until the orphans of samples are merged and all partitions have the receipt.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use archive::ArchiveError;
-use archive::copies::{CopyManifest, RecoveryCopies, lineage};
+use archive::copies::{
+    ClusterState, CopyInventory, CopyManifest, LogHistory, LogPosition, RecoveryCopies, lineage,
+};
 use archive::store::ArchiveStore;
 use futures::FutureExt as _;
 use model::{Failure, PartitionId, TimestampMs};
@@ -24,13 +21,13 @@ use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 use tracing::{debug, warn};
 
-use super::newer_state::edited_records;
 use super::state::HOME;
-use super::{Schedule, next_check};
+use super::{Schedule, copy_failure, next_check, released};
 use crate::archiving::Archiver;
 use crate::meta::MetaCommand;
 use crate::meta::recovery::{PartitionRecovery, RecoveryStage};
 use crate::partitions::LocalPartition;
+use crate::status::membership::LEASE;
 
 const IN_PROGRESS: &str = "the cluster or a partition was started from older data: until a compactor has merged the recovery copies in \
                            the archive, queries may lack the samples that only these have; check that a compactor runs, \
@@ -39,41 +36,52 @@ const IN_PROGRESS: &str = "the cluster or a partition was started from older dat
 /// The pause between two checks of a recovery grows with its duration, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// How far a term may be ahead of a leader's clock, after quick elections or by another node's clock. More than that causes a
-/// needless merge.
-const TERM_LEAD_MS_MAX: i64 = 2_000;
-
-/// The logs of a node before it served any request.
-#[derive(Debug, Default)]
-pub(super) struct OpenedLogs {
-    /// The last command of each partition without another voter.
-    pub(super) ends: BTreeMap<PartitionId, u64>,
-    /// The revision of the records.
-    pub(super) revision: u64,
-    /// The keys of [`edited_records`].
-    pub(super) keys: BTreeSet<Arc<str>>,
+/// The history of all entries that `local` has applied before this call.
+pub(crate) fn log_history(local: &LocalPartition) -> LogHistory {
+    // Raft reports a command after the head has it. No term begins with a command, so its term is recorded by then.
+    let applied = local.group.machine().applied();
+    let bounds = local.group.term_bounds().into_iter();
+    let bounds = bounds.map(|it| LogPosition { term: it.leader.term, index: it.index });
+    LogHistory::of(bounds).extended_to(applied)
 }
 
 impl Archiver {
-    /// Call it before anything is proposed to a partition.
-    pub(crate) fn note_opened_logs(&self) {
-        let mut opened = OpenedLogs::default();
-        for local in self.node.partitions.all() {
-            let applied = local.group.machine().applied();
-            opened.ends.extend(local.group.may_read().then_some((local.id, applied)));
-            if local.id == HOME {
-                (opened.revision, opened.keys) =
-                    (applied, edited_records(&local).into_keys().collect());
-            }
-        }
-        self.copies.opened.get_or_init(|| opened);
+    /// Whether this node leads `local` and has a membership lease. It then has applied every entry that was committed before
+    /// this call, unless the log has lost it.
+    pub(crate) async fn confirm_leader(&self, local: &LocalPartition) -> bool {
+        local.group.ensure_linearizable().await.is_ok()
+            && self.node.status.confirm_membership(Instant::now() + LEASE).await.is_ok()
     }
 
-    /// Call it before this node writes to `store`. `is_recovered` says that the store still belongs to the cluster from which this
-    /// one was recovered.
+    /// Whether the history of `local` lacks the entry of `manifest`.
+    pub(super) fn lacks_samples(&self, local: &LocalPartition, manifest: &CopyManifest) -> bool {
+        self.lacks(local, manifest.position, manifest.entry, manifest.taken_ms)
+    }
+
+    /// Whether the history of `local` lacks the entry of `state`.
+    pub(super) fn lacks_state(&self, local: &LocalPartition, state: &ClusterState) -> bool {
+        self.lacks(local, state.history.end(), state.revision.unwrap_or_default(), state.taken_ms)
+    }
+
+    fn lacks(
+        &self,
+        local: &LocalPartition,
+        position: Option<LogPosition>,
+        entry: u64,
+        taken_ms: TimestampMs,
+    ) -> bool {
+        let history = log_history(local);
+        match position {
+            Some(position) => !history.contains(position),
+            None => released::is_lost(&history, entry, taken_ms, self.node.context.clock.now_ms()),
+        }
+    }
+
+    /// Begins a recovery if `store` has orphans, or copies that this node knows to be lost. Call it before this node writes to
+    /// `store`. `is_recovered` says that the store still belongs to the cluster from which this one was recovered.
     ///
     /// # Errors
-    /// When the store fails.
+    /// When the store fails, or a copy is of an unknown partition while the meta group has no leader.
     pub(crate) async fn protect_copies(
         &self,
         store: &ArchiveStore,
@@ -85,15 +93,11 @@ impl Archiver {
             Err(ArchiveError::Newer { .. }) => return Ok(()),
             read => read?,
         };
-        if is_recovered || inventory.manifests.iter().any(|it| self.has_lost_entries_of(it)) {
+        if is_recovered || self.has_lost_any(&inventory).boxed().await? {
             Box::pin(copies.orphan_all()).await?;
             inventory = copies.inventory().await?;
         }
-        let has_orphans = inventory.orphans().next().is_some();
-        if has_orphans || inventory.has_just_gone_back(self.node.lineage(), HOME) {
-            self.copies.may_lack_edits.store(true, Ordering::Relaxed);
-        }
-        if has_orphans {
+        if inventory.orphans().next().is_some() {
             self.begin_recovery();
             // So that the compactor finds it at its start. A failure is retried with the next check.
             _ = Box::pin(copies.recover(self.node.context.clock.now_ms())).await;
@@ -101,36 +105,31 @@ impl Archiver {
         Ok(())
     }
 
-    fn has_lost_entries_of(&self, manifest: &CopyManifest) -> bool {
-        let copies = &self.copies;
-        let end = copies.opened.get().and_then(|it| it.ends.get(&manifest.log.partition));
-        let was_shorter =
-            manifest.taken_ms < copies.started_ms && end.is_some_and(|end| manifest.entry > *end);
-        let local = self.node.partitions.get(manifest.log.partition);
-        let is_rewritten =
-            local.is_some_and(|it| self.has_rewritten(&it, manifest.entry, manifest.taken_ms));
-        lineage(manifest.log.generation) == self.node.lineage() && (was_shorter || is_rewritten)
-    }
-
-    /// Whether the log has lost the `entry` of a copy from `taken_ms`, however long it is now. Every later leader would have
-    /// had that entry, and begun its term after it.
-    pub(super) fn has_rewritten(
-        &self,
-        local: &LocalPartition,
-        entry: u64,
-        taken_ms: TimestampMs,
-    ) -> bool {
-        // The previous process may have stopped before it had merged the copy.
-        let starts_ms =
-            [self.copies.previous_start_ms.load(Ordering::Relaxed), self.copies.started_ms];
-        let now_ms = self.node.context.clock.now_ms();
-        // After a clock was ahead, terms stay in the future.
-        local.group.elected_ms(entry).filter(|ms| *ms <= now_ms).is_some_and(|elected_ms| {
-            elected_ms.saturating_sub(taken_ms) > TERM_LEAD_MS_MAX
-                || starts_ms
-                    .into_iter()
-                    .any(|start_ms| taken_ms < start_ms && start_ms <= elected_ms)
-        })
+    /// Whether a partition that this node leads has lost a copy, or the table has lost the partition of one.
+    async fn has_lost_any(&self, inventory: &CopyInventory) -> Result<bool, Failure> {
+        let routes = self.node.routes.current();
+        let is_current =
+            |it: &&CopyManifest| it.entry > 0 && lineage(it.log.generation) == self.node.lineage();
+        let mut unknown = Vec::new();
+        for manifest in inventory.manifests.iter().filter(is_current) {
+            let id = manifest.log.partition;
+            if routes.partitions.iter().all(|route| route.id != id) {
+                unknown.push(id.0);
+            }
+            // The first check avoids the confirmation at an ordinary start.
+            if let Some(local) = self.node.partitions.get(id).filter(|it| it.group.leads())
+                && self.lacks_samples(&local, manifest)
+                && self.confirm_leader(&local).await
+                && self.lacks_samples(&local, manifest)
+            {
+                return Ok(true);
+            }
+        }
+        if unknown.is_empty() {
+            return Ok(false);
+        }
+        let confirmed = self.node.meta.confirmed_partitions().await.map_err(copy_failure)?;
+        Ok(unknown.iter().any(|id| !confirmed.contains(id)))
     }
 
     /// Call it when the archive has orphans.
@@ -155,20 +154,14 @@ impl Archiver {
         let mut ends = Vec::new();
         for local in self.node.partitions.led() {
             let Some(recovery) = self.unfinished_recovery(local.id) else { continue };
-            if recovery.stage == RecoveryStage::Fenced
-                || local.group.ensure_linearizable().await.is_err()
-            {
+            if recovery.stage == RecoveryStage::Fenced || !self.confirm_leader(&local).await {
                 continue;
-            }
-            if local.id == HOME {
-                self.adopt_state_after(&local, recovery.last_index, copies).boxed().await?;
             }
             ends.push(MetaCommand::EndRecovery { partition: local.id, epoch: recovery.epoch });
         }
         if ends.is_empty() {
             return Ok(());
         }
-        // All of them, because the copies of another partition have the series of one that was recently split from it.
         copies.orphan_all().await?;
         self.begin_recovery();
         for command in ends {
@@ -177,18 +170,20 @@ impl Archiver {
         Ok(())
     }
 
-    /// Brings back the stored edits that the log of `local` has lost after `last_index`.
-    async fn adopt_state_after(
+    /// Checks all copies once in each term in which this node leads partition 0. No other leader would notice those of a
+    /// partition that the table has lost.
+    async fn protect_copies_in_new_term(
         &self,
-        local: &LocalPartition,
-        last_index: u64,
-        copies: &RecoveryCopies,
+        store: &ArchiveStore,
+        checked: &mut Option<u64>,
     ) -> Result<(), Failure> {
-        let version = copies.next_state(self.node.lineage()).await?;
-        let Some(stored) = copies.state_before(&version).await? else { return Ok(()) };
-        let base = OpenedLogs { revision: last_index, ..OpenedLogs::default() };
-        let revision = stored.state.revision;
-        self.merge_state(local, stored, &base, revision).await
+        let home = self.node.partitions.get(HOME).filter(|local| local.group.leads());
+        let term = home.map(|local| local.group.status().vote.term);
+        if term.is_some() && term != *checked {
+            self.protect_copies(store, false).await?;
+            *checked = term;
+        }
+        Ok(())
     }
 
     /// Returns whether queries find the samples of all orphans.
@@ -210,14 +205,23 @@ pub(super) fn follow(archiver: &Arc<Archiver>, store: ArchiveStore) -> DropGuard
 }
 
 async fn run(weak: Weak<Archiver>, store: ArchiveStore) {
-    let (copies, mut began, mut due) = (RecoveryCopies::new(store), Instant::now(), Instant::now());
-    let mut ending = Schedule::at(Instant::now());
+    let copies = RecoveryCopies::new(store.clone());
+    let mut began = Instant::now();
+    let mut due = began;
+    let mut protecting = Schedule::at(began);
+    let mut checked_term = None;
     while let Some(archiver) = next_check(&weak).await {
-        if ending.is_due(Instant::now())
-            && let Err(error) = archiver.end_partition_recoveries(&copies).boxed().await
-        {
-            warn!(%error, "failed to protect the recovery copies of a partition; will retry");
-            ending.postpone(PAUSE_MAX);
+        if protecting.is_due(Instant::now()) {
+            if let Err(error) = archiver.end_partition_recoveries(&copies).boxed().await {
+                warn!(%error, "failed to protect the recovery copies of a partition; will retry");
+                protecting.postpone(PAUSE_MAX);
+            } else if let Err(error) =
+                archiver.protect_copies_in_new_term(&store, &mut checked_term).boxed().await
+            {
+                // The copies report a store that fails.
+                debug!(%error, "failed to check the recovery copies; will retry");
+                protecting.postpone(PAUSE_MAX);
+            }
         }
         let now = Instant::now();
         if !archiver.copies.recovery.is_set() {
@@ -230,13 +234,7 @@ async fn run(weak: Weak<Archiver>, store: ArchiveStore) {
         due = now + (began.elapsed() / 16).min(PAUSE_MAX);
         match archiver.advance_recovery(&copies).boxed().await {
             Ok(false) => {}
-            Ok(true) => {
-                if archiver.node.partitions.get(HOME).is_none_or(|local| !local.group.leads()) {
-                    // The leader has done that.
-                    archiver.copies.may_lack_edits.store(false, Ordering::Relaxed);
-                }
-                archiver.copies.recovery.clear();
-            }
+            Ok(true) => archiver.copies.recovery.clear(),
             Err(error) => debug!(%error, "failed to advance the recovery; will retry"),
         }
     }

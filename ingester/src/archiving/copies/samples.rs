@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use archive::copies::{ArchivedClosings, CopyBuffer, CopyPlan, LabelCache, RecoveryCopies};
+use archive::copies::{
+    ArchivedClosings, CopyBuffer, CopyDirectory, CopyPlan, LabelCache, RecoveryCopies,
+};
 use archive::hand_over::Shipment;
 use archive::inbox::{ShipmentWriter, ShippedSeries};
 use chassis::blocking;
@@ -14,6 +15,7 @@ use model::{Day, Failure, PartitionId, Region, RegionMap, TimeRange};
 use tokio::time::Instant;
 
 use super::last_copy::CopyRole;
+use super::recovery::log_history;
 use super::status::Subject;
 use super::{Copier, copy_failure};
 use crate::archiving::Archiver;
@@ -142,7 +144,7 @@ impl Copier {
         Ok(is_committed)
     }
 
-    /// Breaks with whether the store already has all that this replica could copy.
+    /// Breaks with `true` if a stopped replica has nothing to add, and with `false` if the copy must be repeated.
     async fn plan(
         &self,
         archiver: &Archiver,
@@ -152,7 +154,11 @@ impl Copier {
         role: CopyRole,
     ) -> Result<ControlFlow<bool, (CopyPlan, ArchivedClosings)>, Failure> {
         let head = local.group.machine();
-        let directory = role.target(&self.copies).prepare(view.log).await?;
+        // Preparing cancels an unfinished copy, which may be that of the real leader.
+        if role == CopyRole::Leader && !archiver.confirm_leader(local).await {
+            return Ok(ControlFlow::Break(false));
+        }
+        let mut directory = role.target(&self.copies).prepare(view.log).await?;
         if let Some(taken_ms) = directory.taken_ms() {
             self.status.set_uncopied(Subject::Samples(local.id), taken_ms);
         }
@@ -160,16 +166,21 @@ impl Copier {
         else {
             return Ok(ControlFlow::Break(false));
         };
-        let copied = directory.entry().zip(directory.taken_ms());
-        if copied.is_some_and(|(entry, copied_ms)| archiver.has_rewritten(local, entry, copied_ms))
+        let is_foreign = |directory: &CopyDirectory| {
+            directory.manifest().is_some_and(|manifest| archiver.lacks_samples(local, manifest))
+        };
+        if role != CopyRole::Leader
+            && (is_foreign(&directory) || directory.entry() >= Some(head.applied()))
         {
-            // The node got its lease before it had this log.
+            return Ok(ControlFlow::Break(true));
+        }
+        if is_foreign(&directory) {
             Box::pin(self.copies.orphan_all()).await?;
             archiver.begin_recovery();
-            return Ok(ControlFlow::Break(false));
-        }
-        if role != CopyRole::Leader && directory.entry() >= Some(head.applied()) {
-            return Ok(ControlFlow::Break(true));
+            directory = self.copies.prepare(view.log).await?;
+            if is_foreign(&directory) {
+                return Ok(ControlFlow::Break(false));
+            }
         }
         let (routes, ownership) = (archiver.node.routes.current(), head.ownership());
         let routed = routes.regions.region(local.id);
@@ -187,12 +198,6 @@ impl Copier {
         let archived =
             ArchivedClosings::new(view.log, &head.closed().days, inbox, now.dropped_before_ms);
         let mut plan = directory.plan(view.log, now.to, region, &split_off, &archived);
-        if plan.manifest.taken_ms < archiver.copies.started_ms {
-            // On an older copy of the data directory, new samples get entries that count as copied.
-            let is_second_start =
-                plan.manifest.taken_ms < archiver.copies.previous_start_ms.load(Ordering::Relaxed);
-            plan.from = if is_second_start { 0 } else { plan.from.min(head.restored_at()) };
-        }
         if plan.lacks_older {
             self.status.set_uncopied(
                 Subject::Samples(local.id),
@@ -214,12 +219,10 @@ impl Copier {
         previous: Option<PreviousCopy>,
     ) -> Pass {
         let head = Arc::clone(local.group.machine());
-        let mut changed = head.changed_samples(plan.from);
-        if previous.is_none() && plan.from > 0 {
-            // This replica may have received a snapshot from a node on an older data directory.
-            changed = changed.and_newer_than(plan.manifest.newest_ms);
-        }
-        (plan.manifest.entry, plan.manifest.newest_ms) = (changed.to, changed.newest_ms);
+        let changed = head.changed_samples(plan.from);
+        plan.manifest.entry = changed.to;
+        plan.manifest.position = log_history(local).end();
+        plan.manifest.newest_ms = changed.newest_ms;
         let starts = head.window_bytes().into_keys().map(|hour| i64::from(hour) * 3_600_000);
         let windows = 1 + starts.filter(|start_ms| changed.range().contains(*start_ms)).count();
         let deletes_version = head.deletes_version();

@@ -1,22 +1,28 @@
 //! Copies the records of partition 0, the enabled features and the replication factor soon after they change.
 
-use std::sync::Weak;
-use std::sync::atomic::Ordering;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use archive::copies::{ClusterState, SECRET_PREFIX, StateVersion, lineage};
+use archive::copies::{
+    ClusterState, RecordRevisions, SECRET_PREFIX, StateVersion, StoredState, lineage,
+};
 use chassis::problems::ProblemKind;
+use futures::FutureExt as _;
 use model::records::{OWNER_PREFIX, Record, RecordEvent, UNIT_PREFIX};
-use model::{Failure, PartitionId};
+use model::{Failure, PartitionId, TimestampMs};
 use tokio::time::Instant;
 
 use super::last_copy::CopyRole;
+use super::recovery::log_history;
 use super::status::{Secrets, Subject};
+use super::three_way::{EDITED, has_prefix};
 use super::{Copier, Schedule, next_check};
 use crate::archiving::Archiver;
 use crate::archiving::hand_over::LeaderView;
 use crate::control_plane::restore::PreparedRestore;
 use crate::partitions::LocalPartition;
+use crate::planted::{self, Bug};
 
 /// The partition that has the records.
 pub(super) const HOME: PartitionId = PartitionId(0);
@@ -28,11 +34,20 @@ const ALERTS_BYTES_PER_SECOND: u64 = 256 << 10;
 /// The same while rules, silences or configurations change.
 const EDITS_BYTES_PER_SECOND: u64 = 8 << 20;
 
-/// The term and the revision at which a copy of the state was written.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct LogPosition {
+/// The pause after a transient failure of a merge. After others, it is the interval of copies.
+const MERGE_RETRY_PAUSE: Duration = Duration::from_secs(15);
+
+/// The revision with which each edited record first appeared in a copy. The log keeps only that of the last change, but a merge
+/// must distinguish a record that the cluster has deleted from one that it never had.
+type Creations = BTreeMap<String, u64>;
+
+/// The last copy of the state that this node has written.
+#[derive(Debug)]
+pub(super) struct WrittenState {
     term: u64,
     revision: u64,
+    path: String,
+    created: Creations,
 }
 
 /// A copy of the state that is about to be written.
@@ -41,7 +56,7 @@ struct StateCopy {
     role: CopyRole,
     view: LeaderView,
     version: StateVersion,
-    taken_ms: i64,
+    state: ClusterState,
 }
 
 /// The last copy of the state, and what has changed since.
@@ -64,9 +79,8 @@ impl Copier {
             weak.upgrade().map(|it| it.node.context.problems.handle(ProblemKind::ConfigInvalid));
         let Some(problem) = problem else { return };
         while let Some(archiver) = next_check(weak).await {
-            let local = archiver.node.partitions.get(HOME);
-            let refusal = local.as_ref().and_then(|it| archiver.check_unread_secrets(it).err());
-            problem.report(refusal.map(|failure| failure.message.into_owned()));
+            let local = archiver.node.partitions.get(HOME).filter(|local| local.group.leads());
+            problem.report(local.as_ref().and_then(|_| self.merge.lock().problem()));
             let Some(local) = local else { continue };
             let Some(view) = LeaderView::of(&archiver, &local) else { continue };
             last.take_if(|last| last.view != view || last.features != features(&archiver));
@@ -92,45 +106,55 @@ impl Copier {
         }
     }
 
-    /// Returns `None` if another node leads.
+    /// Merges the stored state first if the log has lost it. Returns `None` if another node leads, or the copy must be repeated.
     pub(super) async fn copy_state(
         &self,
         archiver: &Archiver,
         local: &LocalPartition,
     ) -> Result<Option<CopiedState>, Failure> {
+        let _turn = self.state_turn.lock().await;
         let Some(view) = LeaderView::of(archiver, local) else { return Ok(None) };
-        let version = self.copies.next_state(lineage(view.log.generation)).await?;
-        let may_lack_edits = &archiver.copies.may_lack_edits;
-        let is_suspect = may_lack_edits.load(Ordering::Relaxed);
-        // The log may have lost entries while another node was the leader.
-        let is_new_leader = self.written_state.lock().is_none_or(|it| it.term != view.term);
-        if is_suspect || is_new_leader {
-            // So that the first entry of this term is applied.
-            if local.group.ensure_linearizable().await.is_err() {
-                return Ok(None);
-            }
-            let stored = self.copies.state_before(&version).await?;
-            // A second merge of a kept copy would undo later deletions.
-            let needs_merge = |state: &ClusterState| {
-                is_lost(archiver, local, state) && !archiver.has_merged(state)
-            };
-            if let Some(stored) = stored.filter(|it| is_suspect || needs_merge(&it.state)) {
-                Box::pin(archiver.adopt_state(local, stored)).await?;
-            }
-            may_lack_edits.store(false, Ordering::Relaxed);
-        }
-        let Some(taken_ms) = CopyRole::Leader.complete_until_ms(archiver, local, None).await else {
-            return Ok(None);
+        let lineage = lineage(view.log.generation);
+        let version = self.copies.next_state(lineage).await?;
+        let written = self.written_state.lock().clone().filter(|it| {
+            it.term == view.term && version.follows(&it.path)
+                || planted::has(Bug::JudgesOncePerProcess)
+        });
+        let stored = match written {
+            Some(_) => None,
+            None => self.copies.state_before(&version).await?,
         };
-        self.write_state(
-            archiver,
-            local,
-            StateCopy { role: CopyRole::Leader, view, version, taken_ms },
-        )
-        .await
+        let taken_ms = archiver.node.context.clock.now_ms();
+        if !archiver.confirm_leader(local).await {
+            return Ok(None);
+        }
+        let mut merge = self.merge.lock().clone();
+        let needs_merge = written.is_none() || merge.obstacle.is_some() || merge.is_outdated(local);
+        let created = written
+            .map_or_else(|| known_creations(stored.as_ref(), local), |it| it.created.clone());
+        if let Some(lost) = stored.filter(|it| archiver.lacks_state(local, &it.state)) {
+            self.copies.keep_state(lost, lineage).await?;
+        }
+        if needs_merge {
+            merge = archiver.merge_state_orphans(local, &self.copies).boxed().await?;
+            *self.merge.lock() = merge.clone();
+        }
+        let state = read_state(archiver, local, taken_ms, &created);
+        // A later merge would treat the remainder as newer than a configuration in this copy.
+        if merge.is_outdated(local) {
+            return Ok(None);
+        }
+        let copy = StateCopy { role: CopyRole::Leader, view, version, state };
+        let Some(mut copied) = self.write_state(archiver, copy).await? else { return Ok(None) };
+        let merged = std::mem::take(&mut self.merge.lock().merged);
+        self.copies.delete_state_orphans(&merged).await;
+        let pause = if merge.is_transient { MERGE_RETRY_PAUSE } else { Duration::MAX };
+        copied.pause = merge.obstacle.map(|_| pause);
+        Ok(Some(copied))
     }
 
-    /// As [`Self::copy_state`], for a replica that has stopped. Returns whether the store has its state or a newer one.
+    /// As [`Self::copy_state`], for a replica that has stopped. It cannot know which log is the current one, so it supersedes
+    /// only a copy that its own log continues. Returns `false` if the copy must be repeated.
     pub(super) async fn copy_last_state(
         &self,
         archiver: &Archiver,
@@ -139,70 +163,94 @@ impl Copier {
     ) -> Result<bool, Failure> {
         let Some(view) = role.view(archiver, local) else { return Ok(false) };
         let version = self.copies.next_state(lineage(view.log.generation)).await?;
-        let stored = self.copies.state_before(&version).await?.map(|it| it.state);
-        let applied = local.group.machine().applied();
-        let is_newer = |it: &ClusterState| {
-            it.revision.is_none_or(|revision| revision >= applied) || is_lost(archiver, local, it)
+        let stored = self.copies.state_before(&version).await?;
+        let is_continued = |state: &ClusterState| {
+            let is_own = state.history.end().is_some_and(|end| log_history(local).contains(end));
+            (is_own || planted::has(Bug::StoppedReplicaSupersedes))
+                && state.revision < Some(local.group.machine().applied())
         };
-        if stored.as_ref().is_some_and(is_newer) {
+        if stored.as_ref().is_some_and(|it| !is_continued(&it.state)) {
             return Ok(true);
         }
-        let taken_ms = role.complete_until_ms(archiver, local, stored.map(|it| it.taken_ms)).await;
-        let Some(taken_ms) = taken_ms else { return Ok(false) };
-        Ok(self
-            .write_state(archiver, local, StateCopy { role, view, version, taken_ms })
-            .await?
-            .is_some())
+        let previous_ms = stored.as_ref().map(|it| it.state.taken_ms);
+        let Some(taken_ms) = role.complete_until_ms(archiver, local, previous_ms).await else {
+            return Ok(false);
+        };
+        let state = read_state(archiver, local, taken_ms, &known_creations(stored.as_ref(), local));
+        Ok(self.write_state(archiver, StateCopy { role, view, version, state }).await?.is_some())
     }
 
     /// Whether anything but heartbeats and usage has changed since this node has copied the state; `None` if it has not.
     pub(super) fn has_state_changed(&self, local: &LocalPartition) -> Option<bool> {
-        let revision = (*self.written_state.lock())?.revision;
+        let revision = self.written_state.lock().as_ref()?.revision;
         Some(changes_since(local, revision, 0).0.is_some_and(|pause| pause < Duration::MAX))
     }
 
     async fn write_state(
         &self,
         archiver: &Archiver,
-        local: &LocalPartition,
-        StateCopy { role, view, version, taken_ms }: StateCopy,
+        StateCopy { role, view, version, state }: StateCopy,
     ) -> Result<Option<CopiedState>, Failure> {
-        archiver.check_unread_secrets(local)?;
         let at = Instant::now();
-        let (mut records, revision): (Vec<Record>, u64) =
-            local.group.machine().records(|map, revision| (map.below("").collect(), revision));
-        records.retain(|record| !record.key.starts_with(OWNER_PREFIX));
         let key = archiver.copies.secrets_key.clone();
-        let secrets = match (records.iter().any(|it| it.key.starts_with(SECRET_PREFIX)), &key) {
+        let has_secrets = state.records.iter().any(|(key, _)| key.starts_with(SECRET_PREFIX));
+        let secrets = match (has_secrets, &key) {
             (false, _) => Secrets::None,
             (true, Some(_)) => Secrets::Encrypted,
             (true, None) => Secrets::LeftOut,
         };
-        let records = records.into_iter().map(|it| (it.key.to_string(), it.value)).collect();
-        let features = features(archiver);
-        let replicas = archiver
-            .node
-            .meta
-            .group
-            .machine()
-            .with_table(|table| table.partition(HOME).map(|it| it.replicas.len()));
-        let state = ClusterState {
-            records,
-            features: features.clone(),
-            taken_ms,
-            revision: Some(revision),
-            replicas,
-        };
+        let revision = state.revision.unwrap_or_default();
+        let created = created_until(&state, u64::MAX);
+        let written =
+            WrittenState { term: view.term, revision, path: version.path().to_owned(), created };
+        let features = state.features.clone();
+        let taken_ms = state.taken_ms;
         let Some(bytes) = role.target(&self.copies).write_state(version, state, key).await? else {
             return Ok(None);
         };
-        *self.written_state.lock() = Some(LogPosition { term: view.term, revision });
-        *archiver.copies.unread_secrets.lock() = None;
+        *self.written_state.lock() = Some(Arc::new(written));
         self.status.add_bytes(bytes);
         self.status.set_secrets(secrets);
         self.status.set_copied(Subject::State, taken_ms);
         Ok(Some(CopiedState { view, at, bytes, features, revision, pause: None }))
     }
+}
+
+fn read_state(
+    archiver: &Archiver,
+    local: &LocalPartition,
+    taken_ms: TimestampMs,
+    created: &Creations,
+) -> ClusterState {
+    let (mut records, revision): (Vec<Record>, u64) =
+        local.group.machine().records(|map, revision| (map.below("").collect(), revision));
+    records.retain(|record| !record.key.starts_with(OWNER_PREFIX));
+    let revisions = records.iter().map(|record| {
+        let created = created.get(&*record.key).copied().unwrap_or(record.revision);
+        (record.key.to_string(), RecordRevisions { created, changed: record.revision })
+    });
+    let meta = archiver.node.meta.group.machine();
+    ClusterState {
+        revisions: revisions.collect(),
+        records: records.into_iter().map(|it| (it.key.to_string(), it.value)).collect(),
+        features: features(archiver),
+        taken_ms,
+        revision: Some(revision),
+        replicas: meta.with_table(|table| table.partition(HOME).map(|it| it.replicas.len())),
+        history: log_history(local),
+    }
+}
+
+/// What `stored` knows of the creation of the records of `local`.
+fn known_creations(stored: Option<&StoredState>, local: &LocalPartition) -> Creations {
+    let Some(StoredState { state, .. }) = stored else { return Creations::new() };
+    created_until(state, log_history(local).last_common_index(&state.history).unwrap_or_default())
+}
+
+fn created_until(state: &ClusterState, index: u64) -> Creations {
+    let edited = state.revisions.iter().filter(|(key, _)| has_prefix(key, &EDITED));
+    let known = edited.filter(|(_, revisions)| revisions.created <= index);
+    known.map(|(key, revisions)| (key.clone(), revisions.created)).collect()
 }
 
 impl CopiedState {
@@ -238,11 +286,6 @@ fn pause_for(key: &str, bytes: u64) -> Option<Duration> {
         }
         _ => Some(ALERTS_PAUSE.max(Duration::from_secs(bytes / ALERTS_BYTES_PER_SECOND))),
     }
-}
-
-/// Whether `stored` includes entries that the log of `local` has lost.
-fn is_lost(archiver: &Archiver, local: &LocalPartition, stored: &ClusterState) -> bool {
-    stored.revision.is_some_and(|entry| archiver.has_rewritten(local, entry, stored.taken_ms))
 }
 
 /// The enabled features and the replication factor, as [`PreparedRestore::features`] has them.

@@ -116,9 +116,8 @@ pub(super) async fn ship(
         }
         tokio::time::sleep(worked * PAUSE_FACTOR).await;
     }
-    // Who leads by now, a majority says.
-    let is_led = local.group.ensure_linearizable().await.is_ok();
-    if !is_led
+    // A replica that a recovery has replaced may still have a quorum of its old group.
+    if !archiver.confirm_leader(local).await
         || has_delete_ended(local, deletes_version)
         || LeaderView::of(archiver, local) != Some(view)
     {

@@ -53,6 +53,7 @@ impl Site {
     /// The configuration of a process that starts now.
     pub(super) fn load_config(&self) -> Config {
         let mut config = self.config.clone();
+        config.archive_secrets_key_file = self.secrets_key_file();
         if let Some(setting) = self.retention.lock().as_mut() {
             config.requested_retention = Some(setting.load());
             config.storage_path = Some(setting.directory.path().to_owned());

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use archive::copies::RecoveryCopies;
+use archive::merges::Merges;
 use head::Head;
 use head::testing::{SamplesBySeries, read_tenant};
 use model::{Day, Failure, TenantId, TimeRange, TimestampMs};
@@ -50,6 +51,24 @@ impl World<'_> {
         coverage.is_ok_and(|coverage| coverage.uncovered.is_empty())
     }
 
+    /// Checks that no copy has become an orphan, since no log has gone back. The merge of one raises the reach.
+    pub(super) fn check_no_orphans(&self) -> Result<(), String> {
+        let Some(store) = self.archive.clone() else { return Ok(()) };
+        let copies = RecoveryCopies::new(store.clone());
+        let has_orphans = outside(async {
+            let newest = Merges::new(store).newest().await?.unwrap_or_default();
+            Ok::<bool, Failure>(
+                newest.reach_ms > TimestampMs::MIN
+                    || copies.inventory().await?.orphans().next().is_some()
+                    || !copies.state_orphans().await?.readable.is_empty(),
+            )
+        });
+        match has_orphans.map_err(|failure| format!("the archive cannot be read: {failure}"))? {
+            true => Err("ordinary faults have made orphans".to_owned()),
+            false => Ok(()),
+        }
+    }
+
     /// Checks that the archived days have all samples that came in time, whether or not a partition still has them.
     pub(super) fn audit_archive(&self) -> Result<(), String> {
         let Some(store) = self.archive.clone() else { return Ok(()) };
@@ -82,7 +101,7 @@ impl World<'_> {
 }
 
 /// Runs requests to the store outside of the simulation, where they take no time.
-fn outside<T>(requests: impl Future<Output = T>) -> T {
+pub(super) fn outside<T>(requests: impl Future<Output = T>) -> T {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap().block_on(requests)
 }

@@ -91,8 +91,17 @@ impl World<'_> {
     }
 
     pub(super) fn start_write(&mut self, probe: &Probe, to: &[PartitionId]) -> PendingWrite {
-        let routes = probe.client.routes().current();
         let t = EPOCH_MS + i64::try_from(self.sim.elapsed().as_millis()).unwrap();
+        self.start_write_at(probe, to, t)
+    }
+
+    pub(super) fn start_write_at(
+        &mut self,
+        probe: &Probe,
+        to: &[PartitionId],
+        t: i64,
+    ) -> PendingWrite {
+        let routes = probe.client.routes().current();
         let mut frames = Vec::new();
         let mut series = Vec::new();
         for partition in to {

@@ -173,7 +173,7 @@ impl World<'_> {
         Ok(outage)
     }
 
-    fn all_members_vote(&self) -> bool {
+    pub(super) fn all_members_vote(&self) -> bool {
         let count = self.lives.iter().filter(|life| **life != Life::Gone).count();
         let mut running = self.sites.iter().filter_map(|site| site.ingester());
         running.all(|ingester| {

@@ -46,13 +46,13 @@ impl World<'_> {
         })?)
     }
 
-    /// The replicas of one partition, with the places of their nodes.
+    /// The replicas of one partition, with the places of their nodes. A removed node that keeps running has none.
     pub(super) fn replicas(&self, partition: PartitionId) -> Vec<(usize, LocalPartition)> {
         let of = |site: &Arc<Site>| {
             site.ingester()?.partitions().into_iter().find(|local| local.id == partition)
         };
-        let topology = self.sites.iter().enumerate();
-        topology.filter_map(|(at, site)| Some((at, of(site)?))).collect()
+        let members = self.sites.iter().enumerate().filter(|(at, _)| self.lives[*at] != Life::Gone);
+        members.filter_map(|(at, site)| Some((at, of(site)?))).collect()
     }
 
     /// The nodes that are to have replicas. `None` as long as one that should run does not, or has no place in the

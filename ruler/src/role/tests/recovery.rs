@@ -71,6 +71,26 @@ async fn an_alert_whose_end_was_lost_ends_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_ended_alert_of_a_lost_log_keeps_its_record_until_receivers_can_know() {
+    let site = RulerSite::start(RULES);
+    site.samples.add("up a", 0, 130, 0.0);
+    site.samples.add("up a", 131, 3000, 1.0);
+    site.at(200).await;
+    let ended = alert_records(&site).await;
+    assert_eq!(ended.len(), 1);
+    roll_back(&site, &[]).await;
+    let site = site.restart(RULES);
+    site.at(260).await;
+    assert_eq!(alert_records(&site).await, []);
+
+    roll_back(&site, &ended).await;
+    site.at(400).await;
+    assert_eq!(alert_records(&site).await.len(), 1);
+    site.at(1200).await;
+    assert_eq!(alert_records(&site).await, []);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_reload_that_loses_nothing_writes_no_alert() {
     let site = RulerSite::start("groups: [{name: g, rules: [{alert: A, expr: vector(time())}]}]");
     site.at(130).await;

@@ -5,14 +5,14 @@
 //!
 //! - A write has timed out, but was committed. Before the next evaluation, the group adopts the alerts that the write has
 //!   stored. It restores the records that the write has deleted, and the evaluation deletes them again if necessary.
-//! - A recovery has lost writes. The group repeats them.
+//! - A recovery has lost writes, or has brought back those of a lost log. The group repeats its own. It adopts the ended alerts
+//!   that it does not know, because receivers may not have been notified of their end yet.
 
 use std::collections::BTreeMap;
 
-use alerting::alert::Alert;
+use alerting::alert::{Alert, AlertState};
 use alerting::posted_alert::Fingerprint;
 use cluster::records::{Record, RecordWrite, RecordWriteError};
-use model::TimestampMs;
 
 use super::{GroupState, OwnedGroup, decode_alerts};
 use crate::offload::offload;
@@ -35,9 +35,7 @@ impl OwnedGroup {
         let records = runner.records.read(&state.group.id.alerts()).await?.records;
         let items = records.len() + state.alerts().map(|(_, it)| it.len()).sum::<usize>();
         let compare = move || {
-            if let Some(since_ms) = state.unconfirmed_since_ms {
-                state.adopt_records(&records, since_ms);
-            }
+            state.adopt_records(&records);
             (state.lost_writes(&records), state)
         };
         let (lists, state) = offload(items, compare).await?;
@@ -86,21 +84,23 @@ impl GroupState {
         self.group.rule_keys.iter().zip(current).chain(&self.leftovers.alerts)
     }
 
-    /// Adopts the alerts that were recorded at or after `since_ms`, unless the group has a newer version.
-    fn adopt_records(&mut self, records: &[Record], since_ms: TimestampMs) {
+    /// Adopts the alerts of unconfirmed writes, unless the group has a newer version, and ended alerts that it does not know.
+    fn adopt_records(&mut self, records: &[Record]) {
         let (_, recorded) = decode_alerts(records, &[]);
+        let is_unconfirmed =
+            |alert: &Alert| self.unconfirmed_since_ms.is_some_and(|ms| alert.recorded_at_ms >= ms);
         for (rule_key, mut alerts) in recorded.alerts {
-            alerts.retain(|_, alert| alert.recorded_at_ms >= since_ms);
-            if alerts.is_empty() {
-                continue;
-            }
-            if let Some(index) = self.group.rule_keys.iter().position(|key| *key == rule_key) {
-                retain_newer(&mut alerts, &self.rules[index].alerts);
-                self.rules[index].adopt_recorded(alerts);
-            } else {
-                let known = self.leftovers.alerts.entry(rule_key).or_default();
-                retain_newer(&mut alerts, known);
-                known.extend(alerts);
+            let index = self.group.rule_keys.iter().position(|key| *key == rule_key);
+            let known = index.map(|index| &*self.rules[index].alerts);
+            let known = known.or_else(|| self.leftovers.alerts.get(&rule_key));
+            alerts.retain(|fingerprint, alert| match known.and_then(|it| it.get(fingerprint)) {
+                Some(known) => is_unconfirmed(alert) && known.recorded_at_ms < alert.recorded_at_ms,
+                None => is_unconfirmed(alert) || alert.state == AlertState::Inactive,
+            });
+            match index {
+                _ if alerts.is_empty() => {}
+                Some(index) => self.rules[index].adopt_recorded(alerts),
+                None => self.leftovers.alerts.entry(rule_key).or_default().extend(alerts),
             }
         }
     }
@@ -131,10 +131,4 @@ impl GroupState {
         lists.insert(0, recorded.into_keys().map(|key| (key.to_owned(), None, None)).collect());
         lists.into_iter().map(split_writes).collect()
     }
-}
-
-fn retain_newer(alerts: &mut BTreeMap<Fingerprint, Alert>, known: &BTreeMap<Fingerprint, Alert>) {
-    alerts.retain(|fingerprint, alert| {
-        known.get(fingerprint).is_none_or(|it| it.recorded_at_ms < alert.recorded_at_ms)
-    });
 }

@@ -144,8 +144,6 @@ async fn a_node_on_an_older_data_directory_copies_samples_whose_entries_count_as
     copy(folder.path(), older.path());
     for (folder, from, to) in [(folder, -10, 0), (older, -30, -12)] {
         let node = Node::start(folder.path(), &archive).await;
-        // The copy is older than the next start.
-        node.clock.advance(-1);
         node.write_hours(from, to, &mut written).await;
         node.ingester.archiver().copy_now(Some(&archive.store)).await.unwrap();
         node.stop().await;
@@ -161,7 +159,6 @@ async fn a_second_restart_on_an_older_data_directory_hides_no_samples() {
     Node::start(folder.path(), &archive).await.stop().await;
     copy(folder.path(), older.path());
     let node = Node::start(folder.path(), &archive).await;
-    node.clock.advance(-1);
     node.write_hours(-10, 0, &mut written).await;
     node.ingester.archiver().copy_now(Some(&archive.store)).await.unwrap();
     node.stop().await;
