@@ -372,6 +372,8 @@ paths:
       responses:
         "200":
           description: Samples or streamed chunks.
+          headers:
+            X-Varve-Warning: { description: Why samples may be missing. Can be repeated., schema: { type: string } }
           content: { application/x-protobuf: {}, application/x-streamed-protobuf: {} }
         default: { $ref: "#/components/responses/Error" }
   /api/v1/fragment:
@@ -415,7 +417,11 @@ paths:
       summary: Return the latest samples for federation
       x-permission: read
       responses:
-        "200": { $ref: "#/components/responses/Text" }
+        "200":
+          description: The samples.
+          headers:
+            X-Varve-Warning: { description: Why samples may be missing. Can be repeated., schema: { type: string } }
+          content: { text/plain: {} }
         default: { $ref: "#/components/responses/Error" }
   /api/v1/status/active_queries:
     parameters: [{ $ref: "#/components/parameters/tenant" }]

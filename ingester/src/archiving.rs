@@ -170,7 +170,7 @@ impl ArchiveWriter for Archiver {
 
     fn stop(&self) {
         self.interrupt();
-        self.abandon_recovery();
+        self.end_recovery();
     }
 
     fn interrupt(&self) {

@@ -148,7 +148,7 @@ impl HealthMonitor {
             activity: archive.stores.activity().clone(),
             context: context.clone(),
             readiness: readiness.clone(),
-            verdict: Verdict::new(context.problems.clone()),
+            verdict: Verdict::new(context),
             foreign_peers: ForeignPeers::new(&context.problems),
             overview: OverviewWatch::default(),
             second_opinion: SecondOpinion::default(),

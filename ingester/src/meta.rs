@@ -308,6 +308,7 @@ fn update_places(topology: &mut Topology, table: &Table) {
     topology.partitions = partitions.collect();
     topology.archive.clone_from(&table.archive);
     topology.scrapers.clone_from(&table.scrapers);
+    topology.has_recovered_partition = table.awaits_copies();
 }
 
 /// Forgets the leaders of the partitions that were fenced or resumed after the routes of `previous_epoch`. The old group's

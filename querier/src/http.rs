@@ -21,6 +21,7 @@ mod metadata;
 mod pushdown;
 mod query;
 mod read;
+pub(crate) mod read_warnings;
 mod resolution;
 mod sql;
 pub(crate) mod store_api;
@@ -59,6 +60,7 @@ pub(crate) struct QueryApi {
     pub(crate) activity: QueryActivity,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) memory: ProcessMemory,
+    pub(crate) warning_log: read_warnings::WarningLog,
 }
 
 impl QueryApi {

@@ -19,6 +19,7 @@ use crate::engine::QueryEngine;
 use crate::engine::usage_report::{ListReaders, LoadedReaders};
 use crate::exec::node_calls::NodeFanOut;
 use crate::exec::node_fan_in::NodeFanIn;
+use crate::http::read_warnings::WarningLog;
 use crate::http::{self, QueryApi};
 use crate::metrics::QuerierMetrics;
 use crate::storage::archive::{Archive, ArchiveClient};
@@ -96,7 +97,9 @@ impl Querier {
         let (engine, client) = (Arc::new(engine), Arc::new(client));
         let lowest = lowest_timestamp::register(&config, context, &client);
         let activity = QueryActivity::new(config.slow());
-        let api = Arc::new(QueryApi { config, engine, client, activity, clock, memory });
+        let warning_log = WarningLog::default();
+        let api =
+            Arc::new(QueryApi { config, engine, client, activity, clock, memory, warning_log });
         Ok(Self { api, lowest })
     }
 

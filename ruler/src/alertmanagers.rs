@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use alerting::annotations::Annotations;
 use alerting::posted_alert::PostedAlert;
-use chassis::problems::ProblemKind;
 use chassis::{Context, jitter};
 use cluster::TopologyWatch;
 use cluster::records::RulerLease;
@@ -208,7 +207,7 @@ impl AlertmanagerQueues {
 
     /// Sends alerts to all Alertmanagers. Returns at once.
     pub(crate) fn send(&self, tenant: &TenantId, mut alerts: Vec<PostedAlert>) {
-        if self.context.problems.has(ProblemKind::ClusterCopied) {
+        if self.context.conditions.current().is_copy {
             alerts.retain(|alert| is_sent_by_copy(&alert.labels));
         }
         if alerts.is_empty() || self.topology.current().archive.is_drill {

@@ -114,7 +114,10 @@ impl Dispatcher {
             context: context.clone(),
             name,
             records: Arc::clone(&store.records),
-            stand_in: Arc::new(StandIn::new(Arc::clone(&cluster.lease), context.problems.clone())),
+            stand_in: Arc::new(StandIn::new(
+                Arc::clone(&cluster.lease),
+                context.conditions.clone(),
+            )),
             lease: cluster.lease,
             topology: cluster.topology,
             settings,

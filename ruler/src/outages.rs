@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use alerting::outage::LastOutage;
 use chassis::Context;
-use chassis::problems::ProblemKind;
+use chassis::conditions::PartitionOutage;
 use cluster::RoutingTableWatch;
 use cluster::records::RulerLease;
 use model::{KeyRange, PartitionId, TenantId, TimestampMs};
@@ -24,14 +24,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A shorter time without a lease or without a check, such as an election, is no outage.
 pub(crate) const INTERRUPTION_MS_MIN: i64 = 8_000;
-
-/// The problems that are outages. Every process has them, with the partitions that they concern.
-const CAUSES: [ProblemKind; 4] = [
-    ProblemKind::WritesRefused,
-    ProblemKind::QuorumLost,
-    ProblemKind::QuorumUnreachable,
-    ProblemKind::RestoreInProgress,
-];
 
 /// Tracks outages.
 #[derive(Debug)]
@@ -119,9 +111,12 @@ impl Outages {
         let mut history = self.history.lock();
         let History { all, partitions } = &mut *history;
         let now_ms = self.context.clock.now_ms();
-        let causes = CAUSES.map(|kind| self.context.problems.partitions(kind));
-        let affects_all = causes.iter().flatten().any(Vec::is_empty);
-        let affected: BTreeSet<PartitionId> = causes.into_iter().flatten().flatten().collect();
+        let conditions = self.context.conditions.current();
+        let affects_all = conditions.is_restoring || conditions.outage == PartitionOutage::All;
+        let affected = match conditions.outage {
+            PartitionOutage::Of(partitions) => partitions,
+            PartitionOutage::All => BTreeSet::new(),
+        };
         // An outage of all tenants supersedes those that were over by then.
         partitions.retain(|_, (_, seen)| seen.is_ongoing || seen.outage_ms > all.outage_ms);
         for (id, (_, seen)) in &mut *partitions {

@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use chassis::Context;
+use chassis::conditions::PartitionOutage;
 use chassis::limits::LimitsWatch;
 use chassis::problems::{ProblemHandle, ProblemKind};
 use cluster::records::{MemoryRecords, Records};
@@ -367,6 +368,18 @@ impl RulerSite {
         let problem = self.parts.context.problems.handle(kind);
         problem.report(is_set.then(|| "cause and remedy".to_owned()));
         self.problems.lock().insert(kind, problem);
+        self.parts.context.conditions.update(|conditions| match kind {
+            ProblemKind::WritesRefused
+            | ProblemKind::QuorumLost
+            | ProblemKind::QuorumUnreachable => {
+                conditions.outage = if is_set { PartitionOutage::All } else { <_>::default() };
+            }
+            ProblemKind::RestoreInProgress => conditions.is_restoring = is_set,
+            ProblemKind::NodeForgotten => conditions.is_forgotten = is_set,
+            ProblemKind::ClusterCopied => conditions.is_copy = is_set,
+            ProblemKind::ArchiveFailing => conditions.is_archive_failing = is_set,
+            _ => {}
+        });
     }
 
     /// Waits until so many seconds after the start.

@@ -9,6 +9,8 @@ pub enum IncompleteReason {
     OutdatedCopy,
     /// Recovery copies are not merged yet.
     Restoring,
+    /// The recovery of a partition has not ended. This also concerns recent samples, and fails no read.
+    PartitionRecovered,
 }
 
 impl IncompleteReason {
@@ -24,7 +26,7 @@ impl IncompleteReason {
                 "this node runs on a copy or a backup of its data, so samples that the original has accepted since may \
                  be missing; see varve cluster status"
             }
-            Self::Restoring => {
+            Self::Restoring | Self::PartitionRecovered => {
                 "a restore or recovery is in progress, so older samples may still be missing"
             }
         }

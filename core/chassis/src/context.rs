@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
 use crate::clock::SystemClock;
+use crate::conditions::ProcessConditions;
 use crate::egress::Egress;
 use crate::memory::ProcessMemory;
 use crate::network::Network;
@@ -27,6 +28,8 @@ pub struct Context {
     pub tasks: Tasks,
     /// What is wrong with this process right now.
     pub problems: Problems,
+    /// What the roles of this process must take into account right now.
+    pub conditions: ProcessConditions,
     /// Whether other processes should take its rule groups and scrape targets. The health check sets it.
     pub is_unfit: Arc<AtomicBool>,
     /// The memory limit, to which large allocations are charged.
@@ -49,6 +52,7 @@ impl Context {
             metrics,
             tasks: Tasks::new(),
             problems: Problems::default(),
+            conditions: ProcessConditions::default(),
             is_unfit: Arc::default(),
             memory: ProcessMemory::default(),
             network: None,

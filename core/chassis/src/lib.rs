@@ -29,6 +29,7 @@ mod backoff;
 pub mod blocking;
 mod certificates;
 pub mod clock;
+pub mod conditions;
 pub mod context;
 pub mod egress;
 mod flags;

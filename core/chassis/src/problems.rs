@@ -7,12 +7,12 @@ mod handle;
 mod refused_series;
 mod tenants;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use model::Failure;
 use model::failure::FailureCause;
-use model::{Failure, PartitionId};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -249,18 +249,6 @@ impl Problems {
     /// Creates a handle with its own slot.
     pub fn handle(&self, kind: ProblemKind) -> ProblemHandle {
         self.slots.add(kind)
-    }
-
-    /// The partitions that a problem concerns, if it is set. An empty list stands for all.
-    #[must_use]
-    pub fn partitions(&self, kind: ProblemKind) -> Option<Vec<PartitionId>> {
-        let lists =
-            self.slots.filter_map(|it, cause| (it == kind).then(|| cause.partitions.clone()));
-        if lists.iter().any(Vec::is_empty) {
-            return Some(Vec::new());
-        }
-        let all: BTreeSet<PartitionId> = lists.into_iter().flatten().collect();
-        (!all.is_empty()).then(|| all.into_iter().collect())
     }
 
     /// Whether a problem of this kind is set.

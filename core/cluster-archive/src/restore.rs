@@ -4,7 +4,7 @@ use archive::merges::Merges;
 use archive::store::ArchiveStore;
 use chassis::Context;
 use chassis::problems::ProblemKind;
-use cluster::{ClusterArchive, TopologyWatch};
+use cluster::{ClusterArchive, Topology, TopologyWatch};
 use model::Failure;
 
 use crate::{ArchiveCommand, ArchiveNode};
@@ -16,19 +16,25 @@ const IN_PROGRESS: &str = "a restore is in progress: until a compactor has merge
 const DRILL: &str = "this cluster was restored as a drill, so it sends no notifications and forwards no samples; if it \
                      replaces the original cluster, run `varve cluster end-drill`";
 
-/// Keeps [`ProblemKind::RestoreInProgress`] and [`ProblemKind::Drill`] equal to the table, from this call on.
+/// Keeps [`ProblemKind::RestoreInProgress`] and [`ProblemKind::Drill`], and the conditions of the process, equal to the table, from this call on.
 pub fn report_restore(topology: &TopologyWatch, context: &Context) {
     let mut topology = topology.subscribe();
     let drill = context.problems.handle(ProblemKind::Drill).logged();
     let restore = context.problems.handle(ProblemKind::RestoreInProgress);
-    let set = move |&ClusterArchive { is_restoring, is_drill, .. }: &ClusterArchive| {
+    let conditions = context.conditions.clone();
+    let set = move |topology: &Topology| {
+        let ClusterArchive { is_restoring, is_drill, .. } = topology.archive;
+        conditions.update(|conditions| {
+            conditions.is_restoring = is_restoring;
+            conditions.has_recovered_partition = topology.has_recovered_partition;
+        });
         drill.report(is_drill.then(|| DRILL.to_owned()));
         restore.report(is_restoring.then(|| IN_PROGRESS.to_owned()));
     };
-    set(&topology.borrow_and_update().archive);
+    set(&topology.borrow_and_update());
     let following = async move {
         while topology.changed().await.is_ok() {
-            set(&topology.borrow_and_update().archive);
+            set(&topology.borrow_and_update());
         }
     };
     context.tasks.spawn_until_stopping("report-restore", following);

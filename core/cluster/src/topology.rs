@@ -28,6 +28,8 @@ pub struct Topology {
     pub archive: ClusterArchive,
     /// Which gateways scrape.
     pub scrapers: ScraperSchedule,
+    /// Whether a recovered partition serves, and its answers do not refer to its recovery copies yet.
+    pub has_recovered_partition: bool,
 }
 
 /// The archive of a cluster, as its nodes have agreed.

@@ -79,7 +79,7 @@ impl FailingWrites {
         let problem = partitions.entry(partition).or_insert_with(|| handle(&self.problems));
         // The client retries within an append, so a single one can outlast the grace period.
         let grace = if waited >= GRACE || problem.is_set() { Duration::ZERO } else { GRACE };
-        problem.clone().with_grace(grace).report_in(Some(message), vec![partition]);
+        problem.clone().with_grace(grace).report(Some(message));
     }
 }
 

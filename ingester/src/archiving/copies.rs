@@ -136,7 +136,7 @@ pub(crate) fn start(archiver: &Arc<Archiver>, store: ArchiveStore) {
     if store.is_shared() {
         *archiver.copies.recovering.lock() = Some(recovery::follow(archiver, store.clone()));
     } else {
-        archiver.abandon_recovery();
+        archiver.end_recovery();
     }
     let interval = archiver.node.config.archive_copy_interval;
     if interval.is_zero() || !store.is_shared() {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chassis::Context;
+use chassis::conditions::{PartitionOutage, ProcessConditions};
 use chassis::problems::{ProblemHandle, ProblemKind, Problems, archive_message};
 use cluster::overview::{LeaseState, Overview, PartitionOverview, ProblemOverview, ReplicaState};
 use model::failure::FailureCause;
@@ -32,6 +34,9 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 #[derive(Debug)]
 pub(super) struct Verdict {
     problems: Problems,
+    conditions: ProcessConditions,
+    /// The partitions that rejected writes in the last view.
+    refusing: PartitionOutage,
     /// The partitions that have had a quorum since the process started.
     seen: BTreeSet<u32>,
     /// When the node began to wait for its replicas to catch up.
@@ -52,8 +57,9 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    /// Sets and clears `problems`.
-    pub(super) fn new(problems: Problems) -> Self {
+    /// Sets and clears the problems and conditions of `context`.
+    pub(super) fn new(context: &Context) -> Self {
+        let problems = context.problems.clone();
         let handle = |kind| problems.handle(kind).logged();
         Self {
             seen: BTreeSet::new(),
@@ -68,6 +74,8 @@ impl Verdict {
             rulers: handle(ProblemKind::RulesUnevaluated).with_grace(RULER_GRACE),
             copy: handle(ProblemKind::ClusterCopied),
             reported: Vec::new(),
+            conditions: context.conditions.clone(),
+            refusing: PartitionOutage::default(),
             problems,
         }
     }
@@ -76,7 +84,9 @@ impl Verdict {
     pub(super) fn note_cluster(&mut self, overview: &Overview, is_confirmed: bool) {
         let refused = overview.partitions.iter().filter(|it| it.writes_refused_by.is_some());
         let refused: Vec<u32> = refused.map(|partition| partition.partition).collect();
-        self.writes.report_in(refused_writes(overview, &refused), partition_ids(&refused));
+        let refusal = refused_writes(overview, &refused);
+        self.refusing = outage_if(refusal.is_some(), &refused);
+        self.writes.report(refusal);
         self.series.report(self.problems.refused_series().message());
         self.note_reported(overview);
         let lacking = without_quorum(overview);
@@ -101,9 +111,16 @@ impl Verdict {
                 "cannot reach the leader of {group}, although a quorum is running; check the network"
             )
         });
-        self.unreachable.report_in(unreachable, partition_ids(concerned));
+        self.unreachable.report(unreachable);
         let is_lost = !is_unreachable && self.has_lacked_for(QUORUM_GRACE);
-        self.quorum.report_in(lost.filter(|_| is_lost), partition_ids(concerned));
+        self.quorum.report(lost.filter(|_| is_lost));
+        self.publish_outage(concerned);
+    }
+
+    /// `lacking` are the partitions without a reachable quorum; an empty list stands for all.
+    fn publish_outage(&self, lacking: &[u32]) {
+        let outage = outage_if(self.has_lacked_for(QUORUM_GRACE), lacking).union(&self.refusing);
+        self.conditions.update(|conditions| conditions.outage = outage);
     }
 
     /// Why this node cannot reach a quorum that seems to exist, if that has lasted.
@@ -173,6 +190,7 @@ impl Verdict {
         self.lacking_since.get_or_insert_with(Instant::now);
         self.unreachable.clear();
         self.quorum.report(self.has_lacked_for(QUORUM_GRACE).then_some(lost));
+        self.publish_outage(&[]);
         format!("waiting for a quorum: {reason}")
     }
 
@@ -184,6 +202,8 @@ impl Verdict {
         self.unreachable.clear();
         self.series.clear();
         self.rulers.clear();
+        self.refusing = PartitionOutage::default();
+        self.publish_outage(&[]);
     }
 
     /// Takes why this process cannot use the archive, if so. The problem `of_node` has outlasted that node's grace period.
@@ -195,6 +215,7 @@ impl Verdict {
         let own = own.map(|failure| archive_message(effect, &failure));
         let grace = if is_urgent { Duration::ZERO } else { ARCHIVE_GRACE };
         self.archive.clone().with_grace(grace).report(own.or(of_node));
+        self.conditions.update(|conditions| conditions.is_archive_failing = self.archive.is_set());
     }
 
     /// Takes whether the cluster has rule groups and no ruler. Without a quorum, running rulers lose their leases, too.
@@ -218,6 +239,7 @@ impl Verdict {
             }
             LeaseState::Refused | LeaseState::Undecided => {}
         }
+        self.conditions.update(|conditions| conditions.is_copy = self.copy.is_set());
     }
 
     /// Whether a quorum is missing, however briefly.
@@ -226,8 +248,13 @@ impl Verdict {
     }
 }
 
-fn partition_ids(ids: &[u32]) -> Vec<PartitionId> {
-    ids.iter().copied().map(PartitionId).collect()
+/// An empty list of `partitions` stands for all.
+fn outage_if(is_outage: bool, partitions: &[u32]) -> PartitionOutage {
+    match partitions {
+        _ if !is_outage => PartitionOutage::default(),
+        [] => PartitionOutage::All,
+        _ => PartitionOutage::Of(partitions.iter().copied().map(PartitionId).collect()),
+    }
 }
 
 /// Whether each quorum that is missing would exist if a silent node led it.

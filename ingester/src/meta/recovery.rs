@@ -97,6 +97,11 @@ impl Table {
         emptied.map(|(_, it)| it.resumed_ms).max()
     }
 
+    /// Whether a recovered partition serves, and its recovery has not ended.
+    pub(crate) fn awaits_copies(&self) -> bool {
+        self.recoveries.values().any(|it| it.stage == RecoveryStage::AwaitsCopies)
+    }
+
     /// Whether any partition was ever fenced.
     pub(crate) fn has_fenced_any(&self) -> bool {
         self.recoveries.values().any(|it| it.epoch > 0)

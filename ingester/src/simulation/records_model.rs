@@ -177,11 +177,11 @@ impl RecordsModel {
             match (theirs, *secrets_key) {
                 (None, _) => _ = self.current.values.remove(key),
                 (Some(value), _) if !key.starts_with(CONFIGURATIONS) => {
-                    self.adopt(key.clone(), value)
+                    self.adopt(key.clone(), value);
                 }
                 (Some(_), None) => {}
                 (Some(value), needed) if needed == self.secrets_key => {
-                    self.adopt(key.clone(), value)
+                    self.adopt(key.clone(), value);
                 }
                 (Some(value), Some(needed)) => {
                     self.unread.entry(key.clone()).or_insert((value, needed));

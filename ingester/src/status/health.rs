@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chassis::Context;
+use chassis::conditions::ProcessConditions;
 use chassis::grpc::Dialer;
 use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use cluster::TopologyWatch;
@@ -44,6 +45,7 @@ pub(crate) struct NodeHealth {
     topology: TopologyWatch,
     problems: Problems,
     forgotten: ProblemHandle,
+    conditions: ProcessConditions,
     /// Whether this node has learned that it is lost, possibly before a restart.
     pub(super) is_lost: Arc<AtomicBool>,
     /// `None` without a data directory.
@@ -75,6 +77,7 @@ impl NodeHealth {
             topology,
             problems,
             forgotten: context.problems.handle(ProblemKind::NodeForgotten),
+            conditions: context.conditions.clone(),
             is_lost: Arc::new(AtomicBool::new(is_lost)),
             removal,
             location: Arc::default(),
@@ -187,6 +190,7 @@ impl NodeHealth {
     fn report_forgotten(&self) {
         if !self.forgotten.is_set() {
             error!(node = self.node, "{}", forgotten());
+            self.conditions.update(|conditions| conditions.is_forgotten = true);
             self.forgotten.report(Some(forgotten()));
         }
     }

@@ -10,6 +10,7 @@ use testkit::trio::start_together;
 use testkit::varve::Varve;
 use testkit::wait::{await_eq, eventually};
 
+use crate::older_data::assert_complete_or_warns;
 use crate::{
     CONFIGURATION_PATH, KEY_VARIABLE, SERIES, Site, count, has_problem, silence, silences,
     upload_configuration,
@@ -208,7 +209,10 @@ fn recovery_copies_fill_a_partition_without_survivors() {
 
     remove_node_of_partition_0(&mut nodes);
     let node = &nodes[0];
-    await_eq("the samples", &(4 * SERIES), || count(node, "kept"));
+    await_eq("the samples", &(4 * SERIES), || {
+        nodes.iter().for_each(|node| assert_complete_or_warns(node, 4 * SERIES));
+        count(node, "kept")
+    });
     await_eq("the silence", &vec!["earlier".to_owned()], || silences(node));
     node.await_status("all is well");
 }

@@ -19,7 +19,7 @@ fn rule_groups(node: &Varve) -> [bool; 2] {
 }
 
 /// Fails unless a query finds `expected` samples of `kept`, or warns.
-fn assert_complete_or_warns(node: &Varve, expected: i64) {
+pub(crate) fn assert_complete_or_warns(node: &Varve, expected: i64) {
     let query = [("query", "sum(count_over_time(kept[2d]))")];
     let text = eventually("a query", || match node.client().get("/api/v1/query", &query) {
         Ok((200, text)) => Ok(text),
@@ -117,6 +117,9 @@ fn a_take_over_merges_copies_shipments_and_edits_and_a_crash_needs_no_recovery()
     // Exports read from a copy, and share this check with federation.
     let (status, text) = node.client().get("/federate", &[("match[]", "other_0")]).unwrap();
     assert_eq!(status, 200, "{text}");
+    node.await_log("may lack samples");
+    let printed = node.command_output(&["export", "openmetrics", &site.path("export.txt")]);
+    assert!(printed.contains("this node runs on a copy"), "{printed}");
     eventually("the take-over", || ask(&["archive", "take-over", "--archive.url", &archive]));
     assert_complete_or_warns(&node, 22 * SERIES);
     node.await_archive("used");

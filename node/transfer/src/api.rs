@@ -36,7 +36,7 @@ pub struct ApiClient {
     pub(crate) url: HttpUrl,
     /// Sent with each request, such as the tenant.
     pub headers: HeaderMap,
-    /// Tells the user about a long wait, or about one that is refused. Does nothing by default.
+    /// Tells the user about a long or refused wait, or a server's warning. Does nothing by default.
     pub notify: fn(&str),
     client: HttpClient,
     pub(crate) runtime: Handle,
@@ -218,7 +218,7 @@ impl ApiClient {
         true
     }
 
-    fn notify_once(&self, notice: String) {
+    pub(crate) fn notify_once(&self, notice: String) {
         let mut last = self.state.last_notice.lock();
         if *last != notice {
             (self.notify)(&notice);

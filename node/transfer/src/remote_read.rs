@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::raw::DaySamples;
+use chassis::status::WARNING;
 use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode};
 use model::labels::METRIC_NAME;
@@ -276,6 +277,11 @@ fn read_once(
         ApiError::Rejected(it) if it.exceeds_limit() => FetchError::TooLarge(error.to_string()),
         _ => FetchError::Permanent(error.into()),
     })?;
+    let warnings = response.headers.get_all(WARNING).iter().filter_map(|it| it.to_str().ok());
+    let warnings: Vec<&str> = warnings.collect();
+    if !warnings.is_empty() {
+        server.notify_once(format!("warning from {url}: {}", warnings.join("; ")));
+    }
     let place = format!("{url}, {}", Day::of(range.end_ms));
     let failed = |error: ReadResponseError| {
         let text = format!("{place}: {error}");

@@ -85,6 +85,10 @@ impl RemoteReadClient {
         let mut decoder = self.decoder(&response, request)?;
         let (mut builder, mut input) =
             (FetchedSeriesBuilder::new(request), Charge::new(request.account));
+        // Prometheus ignores these warnings, so its section does too.
+        if self.stock.is_none() {
+            response.warnings().for_each(|warning| builder.warn(warning));
+        }
         let (mut buffer, mut bytes_since_yield) = (vec![], 0);
         'response: while !decoder.is_finished() {
             match response.chunk().await? {

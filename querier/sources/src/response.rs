@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use bytes::{Buf, Bytes};
+use chassis::status::WARNING;
 use client::{ClientRequest, ClientResponse};
 use flate2::write::GzDecoder;
 use serde::Deserialize;
@@ -74,6 +75,11 @@ impl<'a> Response<'a> {
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.inner.headers.get(name)?.to_str().ok()
+    }
+
+    /// Why a Varve may have left out samples.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
+        self.inner.headers.get_all(WARNING).iter().filter_map(|it| it.to_str().ok())
     }
 
     pub(crate) fn content_type(&self) -> &str {

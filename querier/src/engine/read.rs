@@ -167,8 +167,9 @@ impl QueryEngine {
     ) -> Result<ResultRows, Failure> {
         let fragment = selection.fragment(StoredPart::Newest);
         let incomplete = self.watch_restore(selection.range.start_ms);
-        let rows = self.run_stored(fragment, &selection.tenants, None, limiter).await?;
-        check_restored(incomplete())?;
+        let rows =
+            self.run_stored(fragment, &selection.tenants, None, Arc::clone(&limiter)).await?;
+        check_restored(incomplete(), &limiter)?;
         Ok(rows)
     }
 
@@ -219,11 +220,15 @@ impl QueryEngine {
         let (mut parts, mut stored) = (selection.parts(), vec![]);
         if !selection.range.is_empty() {
             self.enter_archive_from(selection.range.start_ms, limiter).await?;
+            // No page is read if there is no series.
+            if let Some(text) = self.archive_client().archive_end_warning(range.end_ms).await? {
+                limiter.warn(text);
+            }
             let client = self.shared.cache.client();
             let asked = parts.iter().map(|part| client.series(part.request()));
             let incomplete = self.watch_restore(selection.range.start_ms);
             let answers = try_join_all(asked).await?;
-            check_restored(incomplete())?;
+            check_restored(incomplete(), limiter)?;
             for (part, series) in parts.iter_mut().zip(answers) {
                 part.series = stored.len()..stored.len() + series.len();
                 stored.extend(series);
@@ -249,10 +254,15 @@ impl QueryEngine {
     }
 }
 
-/// Remote read and federation have no warnings, so they fail instead. A copy is exempt, since exports read from it.
-fn check_restored(reason: Option<IncompleteReason>) -> Result<(), Failure> {
+/// Most clients of remote read and federation ignore warnings, so these fail during a restore. A copy only warns, since exports
+/// read from it.
+fn check_restored(reason: Option<IncompleteReason>, limiter: &QueryLimiter) -> Result<(), Failure> {
     let (id, text) = match reason {
-        None | Some(IncompleteReason::OutdatedCopy) => return Ok(()),
+        None => return Ok(()),
+        Some(reason @ (IncompleteReason::OutdatedCopy | IncompleteReason::PartitionRecovered)) => {
+            limiter.warn(reason.warning());
+            return Ok(());
+        }
         Some(reason @ IncompleteReason::ArchiveUnreached) => {
             ("err-varve-archive-away", reason.warning().to_owned())
         }

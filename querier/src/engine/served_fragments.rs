@@ -109,6 +109,10 @@ impl QueryEngine {
             limiter.reserve(grid.steps * size_of::<f64>())?;
             limiter.reserve_regexes(&fragment.selector.matchers)?;
             self.enter_archive_from(fragment.needs().start_ms, &limiter).await?;
+            if let Some(reason) = self.archive_client().incomplete_reason(fragment.needs().start_ms)
+            {
+                limiter.warn(reason.warning());
+            }
             let (offload, stop) = (Offload::default(), limiter.stop().clone());
             let execution = Execution {
                 shared: self.shared.clone(),

@@ -61,6 +61,9 @@ impl QueryEngine {
         self.usage().record_expr(&query.tenants, &expr, &ReaderKind::Sql.into());
         let view = self.view_until(&query.sources, self.deadline(Instant::now(), query));
         loop {
+            if let Some(reason) = self.archive_client().incomplete_reason(i64::MIN) {
+                limiter.warn(reason.warning());
+            }
             let (program, execution) = self.plan_admitted(
                 query,
                 &expr,

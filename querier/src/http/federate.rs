@@ -53,15 +53,17 @@ async fn answer(api: &QueryApi, request: Request) -> Result<Response, Failure> {
         matcher_sets.iter().flat_map(|set| filter.narrow(set)).map(select).collect();
     let (engine, external) = (&*api.engine, &api.config.external_labels);
     let held_bytes = form_bytes(&form, &matcher_sets);
+    let warnings = &api.warning_log.for_request();
     let body = engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
         limiter.reserve_regexes(selections.iter().flat_map(|it| &it.matchers))?;
         let mut newest = vec![];
         for selection in &selections {
             newest.push(engine.newest(selection, Arc::clone(&limiter)).await?);
         }
+        warnings.take_from(&limiter);
         Ok(limiter.charge_answer(syntax.write(&expose(&newest)?, external, escaping))?)
     });
-    Ok(typed(content_type(syntax, escaping), Body::from(body.await?)))
+    Ok(warnings.add_to(typed(content_type(syntax, escaping), Body::from(body.await?))))
 }
 
 /// The series of all selections, each once, sorted by metric name. Series that have ended are left out,

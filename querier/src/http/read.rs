@@ -33,6 +33,7 @@ use proto::remote_read::read_request::ResponseType;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest};
 
 use super::form::Form;
+use super::read_warnings::ReadWarnings;
 use super::time::clamp_time;
 use super::{QueryApi, resolution, typed};
 use crate::encode::samples::{put_element, put_frames, put_series};
@@ -71,6 +72,7 @@ struct ChunkedAnswer {
     selections: std::iter::Zip<std::vec::IntoIter<Selection>, std::ops::RangeFrom<i64>>,
     /// The selection that is being read, and its number.
     current: Option<(i64, Pages, ExternalLabels)>,
+    warnings: ReadWarnings,
 }
 
 pub(super) async fn read(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
@@ -112,18 +114,20 @@ async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failur
         stored.matchers.extend_from_slice(&required);
         external.restrict(&filter);
     }
-    match form {
+    let warnings = api.warning_log.for_request();
+    let response = match form {
         ResponseType::Samples => {
-            let body = samples(&api, &tenants, selections).await?;
+            let body = samples(&api, &tenants, selections, &warnings).await?;
             let mut response = typed(SAMPLES, Body::from(body));
             let snappy = HeaderValue::from_static("snappy");
             response.headers_mut().insert(header::CONTENT_ENCODING, snappy);
-            Ok(response)
+            response
         }
         ResponseType::StreamedXorChunks => {
-            Ok(typed(CHUNKS, chunks(api, tenants, selections).await?))
+            typed(CHUNKS, chunks(api, tenants, selections, warnings.clone()).await?)
         }
-    }
+    };
+    Ok(warnings.add_to(response))
 }
 
 async fn read_request(body: Body) -> Result<ReadRequest, Failure> {
@@ -194,6 +198,7 @@ async fn samples(
     api: &QueryApi,
     tenants: &Tenants,
     selections: Vec<Selection>,
+    warnings: &ReadWarnings,
 ) -> Result<Vec<u8>, Failure> {
     let engine = &*api.engine;
     let held_bytes = selector_bytes(selections.iter().flat_map(|it| &it.stored.matchers));
@@ -213,6 +218,7 @@ async fn samples(
             }
             put_element(&mut response, &result);
         }
+        warnings.take_from(&limiter);
         Ok(response)
     });
     let samples_max = || api.engine.allowance().per_query(tenants.ids()).samples_max;
@@ -238,9 +244,10 @@ async fn chunks(
     api: Arc<QueryApi>,
     tenants: Tenants,
     selections: Vec<Selection>,
+    warnings: ReadWarnings,
 ) -> Result<Body, Failure> {
     let selections = selections.into_iter().zip(0..);
-    let answer = ChunkedAnswer { api, tenants, selections, current: None };
+    let answer = ChunkedAnswer { api, tenants, selections, current: None, warnings };
     let mut frames: BoxStream<'static, Result<Bytes, Failure>> =
         stream::try_unfold(answer, |mut answer| async move {
             Ok(answer.next().await?.map(|frames| (frames, answer)))
@@ -256,7 +263,9 @@ impl ChunkedAnswer {
     /// The frames of the next page. Each page is a query of its own, and so is the list of series: a slow
     /// reader holds that list, and what it has not taken yet, but no admission permit.
     async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
-        let (api, engine) = (&*self.api, &*self.api.engine);
+        let api = &*self.api;
+        let engine = &*api.engine;
+        let warnings = &self.warnings;
         loop {
             let current = self.current.as_mut().filter(|(_, pages, _)| !pages.is_done());
             let Some((query, pages, external)) = current else {
@@ -268,7 +277,7 @@ impl ChunkedAnswer {
                     engine.as_query_holding(&self.tenants, held_bytes, |limiter| async move {
                         let pages =
                             engine.pages(stored, move |labels| shown.show(labels), &limiter);
-                        api.gather_list(pages).await
+                        api.gather_list(pages).await.inspect(|_| warnings.take_from(&limiter))
                     });
                 let pages = pages.await?.with_client(client);
                 self.current = Some((query, pages, external));
@@ -280,9 +289,10 @@ impl ChunkedAnswer {
             };
             let frames = engine.as_query(&self.tenants, |limiter| async move {
                 let mut frames = vec![];
-                if let Some(runs) = pages.next(engine, limiter).await? {
+                if let Some(runs) = pages.next(engine, Arc::clone(&limiter)).await? {
                     encode(&runs, external, &mut frames, put).await?;
                 }
+                warnings.take_from(&limiter);
                 Ok(frames)
             });
             let frames = frames.await?;

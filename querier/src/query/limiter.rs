@@ -9,7 +9,7 @@ use model::matcher::large_regex_bytes;
 use model::{Failure, FailureKind, Matcher, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use promql::account::Account;
-use promql::annotation::{Annotation, AnnotationSet};
+use promql::annotation::{Annotation, AnnotationSet, Level};
 use promql::ast::Expr;
 use promql::observe::QueryObserver;
 use promql::op::{OpError, OperatorRuntime, RemainingLimits};
@@ -121,6 +121,17 @@ impl QueryLimiter {
     /// The warnings and infos so far.
     pub(crate) fn take_annotations(&self) -> Vec<Annotation> {
         self.annotations.take()
+    }
+
+    /// The texts of the warnings so far, for a result that is no PromQL value. Infos are dropped.
+    pub(crate) fn take_warnings(&self) -> Vec<String> {
+        let warnings = self.take_annotations().into_iter().filter(|it| it.level == Level::Warning);
+        warnings.map(|warning| warning.text).collect()
+    }
+
+    /// Adds a warning about the whole result.
+    pub(crate) fn warn(&self, text: impl Into<String>) {
+        self.annotate(Annotation::new(Level::Warning, text));
     }
 
     /// The warnings and infos for the result of `expr`.

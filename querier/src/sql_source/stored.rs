@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::stream::{self, BoxStream, StreamExt};
 use model::{Failure, FailureKind, TimeRange};
-use promql::annotation::Annotation;
+use promql::annotation::{Annotation, Level};
 use promql::fragment::{SeriesPage, StoredPart};
 use promql::tile::series_column;
 use sql::source::{LabeledTile, TileSource};
@@ -99,8 +99,10 @@ impl StoredRead {
                 .await
                 .map_err(|_| canceled())?;
         }
-        let Some(day) = limiter.take_annotations().iter().find_map(Annotation::thinned_until)
-        else {
+        let annotations = limiter.take_annotations();
+        let warnings = annotations.iter().filter(|it| it.level == Level::Warning);
+        self.reads.notes.warnings.lock().extend(warnings.map(|it| it.text.clone()));
+        let Some(day) = annotations.iter().find_map(Annotation::thinned_until) else {
             return Ok(());
         };
         let text = format!(

@@ -13,6 +13,8 @@
 //! least. Of two values for one timestamp the archive's counts. No boundary is agreed on, and none can be too old: each
 //! roster says from when on its partition has every sample, and this is compared whenever a roster passes.
 //!
+//! **An attempt decides once what is complete** (`read_basis.rs`). The result cache and the stages use the same decision.
+//!
 //! **A warm query makes no request to a bucket.** Each roster names the partition's newest receipt and its list of deletes. A
 //! cached catalog that is as new as all rosters has every sample that has left, and every acknowledged delete.
 //!
@@ -43,6 +45,7 @@ mod local_run;
 pub(crate) mod merge;
 mod partition_answers;
 mod read_ahead;
+mod read_basis;
 mod read_cache;
 mod scan;
 mod series_union;
@@ -54,7 +57,7 @@ use std::time::Duration;
 
 use ::archive::incomplete::IncompleteReason;
 use ::archive::select::{ArchiveReader, ArchiveSnapshot, CatalogProgress, TierTimeline};
-use chassis::problems::{ProblemKind, Problems};
+use chassis::conditions::ProcessConditions;
 use cluster::client::CatalogVersion;
 use model::failure::FailureCause;
 use model::{Day, Failure, FailureKind, TenantId, TimestampMs};
@@ -65,6 +68,7 @@ use self::completeness::Completeness;
 
 pub(crate) use client::{
     ArchiveBasis, ArchiveClient, ClusterVersion, DeleteCounts, ResumableAnswer,
+    is_archive_end_warning,
 };
 pub(crate) use divided::{DividedFragment, with_names, without_names};
 pub(crate) use local_run::{LocalRuntime, pass_on};
@@ -88,8 +92,9 @@ pub struct Archive {
     completeness: Completeness,
     /// Why reads may lack samples, and the time before which they may.
     incomplete: watch::Sender<(Option<IncompleteReason>, TimestampMs)>,
-    /// Those of this process.
-    problems: Option<Problems>,
+    conditions: ProcessConditions,
+    #[cfg(test)]
+    snapshots: std::sync::Arc<std::sync::atomic::AtomicUsize>,
 }
 
 /// How a process reaches the archive of its cluster.
@@ -103,10 +108,10 @@ enum ArchiveAccess {
 }
 
 impl Archive {
-    /// Not open yet. Reads warn while `problems` has a recovery, which begins before the partitions refer to the archive.
+    /// Not open yet. Reads warn while `conditions` has a recovery, which begins before the partitions refer to the archive.
     #[must_use]
-    pub fn new(problems: Problems) -> Self {
-        Self { problems: Some(problems), ..Self::default() }
+    pub fn new(conditions: ProcessConditions) -> Self {
+        Self { conditions, ..Self::default() }
     }
 
     /// From now on queries read `reader`.
@@ -142,10 +147,13 @@ impl Archive {
         // A cluster gets an archive only after it has reached the store.
         let reason =
             reason.filter(|it| *it != IncompleteReason::ArchiveUnreached || self.is_absent());
-        let is_recovering =
-            self.problems.as_ref().is_some_and(|it| it.has(ProblemKind::RecoveryInProgress));
-        let reason = reason.or_else(|| is_recovering.then_some(IncompleteReason::Restoring));
-        reason.filter(|_| start_ms < before_ms)
+        let conditions = self.conditions.current();
+        let is_recovered = conditions.is_recovering || conditions.has_recovered_partition;
+        reason
+            .or_else(|| conditions.is_recovering.then_some(IncompleteReason::Restoring))
+            // A copy lacks the newest samples, and so may a recovered partition.
+            .filter(|reason| start_ms < before_ms || *reason == IncompleteReason::OutdatedCopy)
+            .or_else(|| is_recovered.then_some(IncompleteReason::PartitionRecovered))
     }
 
     /// Queries that need the archive fail with this, until it can be read.
@@ -180,6 +188,8 @@ impl Archive {
         version: Option<CatalogVersion>,
         day: Day,
     ) -> Result<ArchiveSnapshot, Failure> {
+        #[cfg(test)]
+        self.snapshots.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         match version.and_then(|version| self.cached_snapshot(version, day)) {
             Some(snapshot) => Ok(snapshot),
             None => self.snapshot().await,
@@ -242,7 +252,14 @@ impl Default for Archive {
     fn default() -> Self {
         let access = watch::Sender::new(ArchiveAccess::Closed(None));
         let incomplete = watch::Sender::new((None, TimestampMs::MAX));
-        Self { access, completeness: Completeness::default(), incomplete, problems: None }
+        Self {
+            access,
+            completeness: Completeness::default(),
+            incomplete,
+            conditions: ProcessConditions::default(),
+            #[cfg(test)]
+            snapshots: <_>::default(),
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::posted_alert::Fingerprint;
-use chassis::problems::{ProblemKind, Problems};
+use chassis::conditions::ProcessConditions;
 use cluster::records::{RecordWriteError, RulerLease};
 use model::records::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use model::{Failure, FailureKind, TenantId, TimestampMs};
@@ -48,7 +48,7 @@ const ALERT_OVERHEAD_BYTES: usize = 1 << 10;
 #[derive(Debug)]
 pub(super) struct StandIn {
     lease: Arc<dyn RulerLease>,
-    problems: Problems,
+    conditions: ProcessConditions,
     /// When it noticed that it has no lease. A pause of the process does not count: the lease may be back at once.
     lease_lost: Mutex<Option<Instant>>,
     /// The tenants with alerts or notifications that only this process knows, and the bytes of these alerts. Locked before the
@@ -59,14 +59,14 @@ pub(super) struct StandIn {
 }
 
 impl StandIn {
-    pub(super) fn new(lease: Arc<dyn RulerLease>, problems: Problems) -> Self {
+    pub(super) fn new(lease: Arc<dyn RulerLease>, conditions: ProcessConditions) -> Self {
         let (lease_lost, backlogs, added) = Default::default();
-        Self { lease, problems, lease_lost, backlogs, added }
+        Self { lease, conditions, lease_lost, backlogs, added }
     }
 
     /// Whether there may be no quorum. A forgotten node gives up its lease, and the cluster reports it.
     pub(super) fn lacks_lease(&self) -> bool {
-        !self.lease.is_fresh() && !self.problems.has(ProblemKind::NodeForgotten)
+        !self.lease.is_fresh() && !self.conditions.current().is_forgotten
     }
 
     /// Whether this process has had no lease for so long that it assumes that no other ruler notifies.

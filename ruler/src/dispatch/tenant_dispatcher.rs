@@ -18,7 +18,6 @@ use std::time::Duration;
 use alerting::batch::Batch;
 use bytes::Bytes;
 use chassis::jitter;
-use chassis::problems::ProblemKind;
 use cluster::clock::ClockVerdict;
 use cluster::records::{Condition, RecordWriteError};
 use futures::future::{BoxFuture, try_join_all};
@@ -250,13 +249,13 @@ impl TenantDispatcher {
             Standing::Owner => false,
             Standing::Alone => true,
         };
-        let (problems, now_ms) = (&self.notifier.context.problems, self.notifier.now_ms());
+        let now_ms = self.notifier.now_ms();
         let outages = self.notifier.outages.as_deref();
         let is_ongoing = outages.is_some_and(|it| it.is_ongoing(&self.notifier.tenant.id));
         // A ruler that is alone misses renewals, even before the interruption counts as an outage.
         let outage = is_alone.then(|| outage_until(&self.notifier.store.config, now_ms));
         let outage = outage.or_else(|| outages.map(|it| it.last(&self.notifier.tenant.id)));
-        let is_copy = problems.has(ProblemKind::ClusterCopied);
+        let is_copy = self.notifier.context.conditions.current().is_copy;
         let withheld = match is_alone || is_ongoing {
             _ if self.notifier.topology.current().archive.is_drill => Withheld::All,
             _ if is_copy => Withheld::AllOfCopy,

@@ -6,7 +6,6 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use model::PartitionId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -37,8 +36,6 @@ struct Slot {
 #[derive(Debug)]
 pub(super) struct Cause {
     pub(super) message: String,
-    /// The affected partitions. An empty list stands for all.
-    pub(super) partitions: Vec<PartitionId>,
     since: Instant,
     until: Option<Instant>,
     has_outlasted_grace: bool,
@@ -92,11 +89,6 @@ impl ProblemHandle {
 
     /// Reports a cause, or its end with `None`. The message ends with the operator's next step.
     pub fn report(&self, message: Option<String>) {
-        self.report_in(message, Vec::new());
-    }
-
-    /// As [`Self::report`], for a problem of only some `partitions`. An empty list stands for all.
-    pub fn report_in(&self, message: Option<String>, partitions: Vec<PartitionId>) {
         let now = Instant::now();
         let mut cause = self.slot.cause.lock();
         let previous = cause.take().filter(Cause::is_current);
@@ -104,8 +96,7 @@ impl ProblemHandle {
         let was_set = previous.is_some_and(|it| it.has_outlasted_grace);
         let has_outlasted_grace = now.saturating_duration_since(since) >= self.grace;
         let until = self.expiry.map(|expiry| now + expiry);
-        *cause =
-            message.map(|message| Cause { message, partitions, since, until, has_outlasted_grace });
+        *cause = message.map(|message| Cause { message, since, until, has_outlasted_grace });
         drop(cause);
         if self.is_logged && was_set != self.is_set() {
             self.log_change();
@@ -182,18 +173,6 @@ mod tests {
         let count = problems.slots.0.lock().len();
         drop(problems.handle(KIND));
         assert_eq!(problems.slots.0.lock().len(), count);
-    }
-
-    #[test]
-    fn a_kind_affects_the_partitions_of_all_its_writers() {
-        let problems = Problems::default();
-        let handles = [problems.handle(KIND), problems.handle(KIND)];
-        assert_eq!(problems.partitions(KIND), None);
-        handles[0].report_in(Some(String::new()), vec![PartitionId(2)]);
-        handles[1].report_in(Some(String::new()), vec![PartitionId(1), PartitionId(2)]);
-        assert_eq!(problems.partitions(KIND), Some(vec![PartitionId(1), PartitionId(2)]));
-        handles[0].report(Some(String::new()));
-        assert_eq!(problems.partitions(KIND), Some(Vec::new()));
     }
 
     #[tokio::test(start_paused = true)]

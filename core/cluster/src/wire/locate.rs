@@ -49,6 +49,7 @@ pub(crate) fn encode_view(routes: &RoutingTable, topology: &Topology) -> pb::Loc
         nodes: nodes.collect(),
         archive: (topology.archive.version > 0).then(|| encode_archive(&topology.archive)),
         scrapers: topology.scrapers.lists.iter().map(|list| encode_scrapers(list)).collect(),
+        has_recovered_partition: topology.has_recovered_partition,
     }
 }
 
@@ -116,8 +117,16 @@ fn decode_archive(archive: pb::ClusterArchive) -> Result<ClusterArchive, Message
 pub(crate) fn decode_view(
     reply: pb::LocateReply,
 ) -> Result<(RoutingTable, Topology), MessageError> {
-    let pb::LocateReply { cluster, route_epoch, slots, partitions, nodes, archive, scrapers } =
-        reply;
+    let pb::LocateReply {
+        cluster,
+        route_epoch,
+        slots,
+        partitions,
+        nodes,
+        archive,
+        scrapers,
+        has_recovered_partition,
+    } = reply;
     let cluster =
         <[u8; 16]>::try_from(&*cluster).map_err(|_| wrong("a cluster ID must have 16 bytes"))?;
     if !partitions.is_sorted_by(|left, right| left.id < right.id) {
@@ -142,7 +151,10 @@ pub(crate) fn decode_view(
         return Err(wrong("lists of gateways are not in order"));
     }
     let scrapers = ScraperSchedule { lists: scrapers.into_iter().map(decode_scrapers).collect() };
-    Ok((routes, Topology { cluster, nodes, partitions, archive, scrapers }))
+    Ok((
+        routes,
+        Topology { cluster, nodes, partitions, archive, scrapers, has_recovered_partition },
+    ))
 }
 
 fn decode_regions(

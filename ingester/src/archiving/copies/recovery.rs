@@ -36,6 +36,10 @@ const IN_PROGRESS: &str = "the cluster or a partition was started from older dat
 /// The pause between two checks of a recovery grows with its duration, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
+/// How long a recovered partition waits for receipts. It gets no recovery copy meanwhile.
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
+const RECEIPT_PAUSE: Duration = Duration::from_millis(250);
+
 /// The history of all entries that `local` has applied before this call.
 pub(crate) fn log_history(local: &LocalPartition) -> LogHistory {
     // Raft reports a command after the head has it. No term begins with a command, so its term is recorded by then.
@@ -134,11 +138,13 @@ impl Archiver {
 
     /// Call it when the archive has orphans.
     pub(crate) fn begin_recovery(&self) {
+        self.node.context.conditions.update(|conditions| conditions.is_recovering = true);
         self.copies.recovery.report(Some(IN_PROGRESS.to_owned()));
     }
 
-    /// Clears the problem when this node no longer follows the recovery, and so would never see its end.
-    pub(crate) fn abandon_recovery(&self) {
+    /// Call it when the orphans are merged, or this node no longer follows the recovery and so would never see its end.
+    pub(crate) fn end_recovery(&self) {
+        self.node.context.conditions.update(|conditions| conditions.is_recovering = false);
         self.copies.recovery.clear();
     }
 
@@ -164,10 +170,28 @@ impl Archiver {
         }
         copies.orphan_all().await?;
         self.begin_recovery();
+        // All queries warn until the recovery ends. With the receipt, the partitions refer them to the archive, which warns too.
+        if tokio::time::timeout(RECEIPT_TIMEOUT, self.announce_recovery(copies)).await.is_err() {
+            warn!(
+                "some partitions have not heard of the recovery yet; queries may lack samples without a warning"
+            );
+        }
         for command in ends {
             self.node.meta.propose(&command).await?;
         }
         Ok(())
+    }
+
+    /// Completes when the restore of the orphans has begun, and all partitions have its receipt.
+    async fn announce_recovery(&self, copies: &RecoveryCopies) {
+        loop {
+            if let Ok(progress) = copies.recover(self.node.context.clock.now_ms()).await
+                && self.node.status.announce_merge(progress.merge).await == Ok(true)
+            {
+                return;
+            }
+            tokio::time::sleep(RECEIPT_PAUSE).await;
+        }
     }
 
     /// Checks all copies once in each term in which this node leads partition 0. No other leader would notice those of a
@@ -234,7 +258,7 @@ async fn run(weak: Weak<Archiver>, store: ArchiveStore) {
         due = now + (began.elapsed() / 16).min(PAUSE_MAX);
         match archiver.advance_recovery(&copies).boxed().await {
             Ok(false) => {}
-            Ok(true) => archiver.copies.recovery.clear(),
+            Ok(true) => archiver.end_recovery(),
             Err(error) => debug!(%error, "failed to advance the recovery; will retry"),
         }
     }

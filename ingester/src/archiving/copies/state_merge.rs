@@ -113,7 +113,7 @@ impl Archiver {
             // A newer orphan brings back the result of that merge, together with the edits that followed it.
             let mut copied = readable.iter().flat_map(|it| &it.stored.state.records);
             let is_in_other = copied.any(|(key, _)| *key == marker);
-            let is_marked = local.group.machine().records(|it, _| it.get(&marker).is_some());
+            let is_marked = has_record(local, &marker);
             let is_merged = match is_marked || is_in_other {
                 true => Ok(is_marked),
                 false => Box::pin(round.merge(orphan)).await,
@@ -139,7 +139,9 @@ impl MergeRound<'_> {
     async fn merge(&mut self, orphan: &StateOrphan) -> Result<bool, Failure> {
         let key = self.archiver.copies.secrets_key.as_ref();
         let copied = CopiedRecords::of(&orphan.stored, key, !orphan.is_remainder);
-        let mut are_alerts_written = false;
+        // A merge whose edits are refused is repeated, and would bring back the alerts that have been resolved since.
+        let alerts_marker = format!("{}_alerts", marker_of(orphan));
+        let mut are_alerts_written = has_record(self.local, &alerts_marker);
         for _ in 0..ATTEMPTS_MAX {
             // In this order, a remainder's history has no change that `current` lacks.
             let history = log_history(self.local);
@@ -171,6 +173,7 @@ impl MergeRound<'_> {
                 Err(failure) if !are_alerts_written && !failure.is_retryable() => {
                     self.write_alerts_by_tenant(changes).await;
                     are_alerts_written = true;
+                    self.write(Vec::new(), Some(alerts_marker.clone())).await?;
                 }
                 Err(failure) => return Err(failure),
             }
@@ -273,6 +276,10 @@ fn log_merge(orphan: &StateOrphan, changes: &[LostChange]) {
 
 fn marker_of(orphan: &StateOrphan) -> String {
     format!("{MERGED_PREFIX}{}", orphan.name)
+}
+
+fn has_record(local: &LocalPartition, key: &str) -> bool {
+    local.group.machine().records(|records, _| records.get(key).is_some())
 }
 
 fn current_records(local: &LocalPartition) -> CurrentRecords {

@@ -12,8 +12,9 @@ fn without(partitions: &[usize]) -> Overview {
 
 #[tokio::test(start_paused = true)]
 async fn the_problem_of_another_node_lasts_until_that_node_says_that_it_is_over() {
-    let problems = Problems::default();
-    let (mut verdict, mut overview) = (Verdict::new(problems.clone()), moving());
+    let context = Context::system();
+    let problems = &context.problems;
+    let (mut verdict, mut overview) = (Verdict::new(&context), moving());
     let kind = ProblemKind::RetentionStuck;
     let (process, message) = (ProblemOverview::node_name(4), "refused".to_owned());
     overview.problems = vec![ProblemOverview { process, kind: kind.name().to_owned(), message }];
@@ -29,8 +30,9 @@ async fn the_problem_of_another_node_lasts_until_that_node_says_that_it_is_over(
 
 #[tokio::test(start_paused = true)]
 async fn refused_series_are_a_problem_until_none_was_refused_for_a_while() {
-    let problems = Problems::default();
-    let mut verdict = Verdict::new(problems.clone());
+    let context = Context::system();
+    let problems = &context.problems;
+    let mut verdict = Verdict::new(&context);
     problems.refused_series().note("a", "the limit".to_owned());
     verdict.note_cluster(&moving(), false);
     assert!(problems.current()[&ProblemKind::SeriesRefused].contains("tenant a: the limit;"));
@@ -41,8 +43,9 @@ async fn refused_series_are_a_problem_until_none_was_refused_for_a_while() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_is_a_copy_from_the_refusal_of_its_leases_until_it_holds_them() {
-    let problems = Problems::default();
-    let mut verdict = Verdict::new(problems.clone());
+    let context = Context::system();
+    let problems = &context.problems;
+    let mut verdict = Verdict::new(&context);
     for (leases, lacking, expected) in [
         (LeaseState::Undecided, &[][..], false),
         (LeaseState::Refused, &[0], false),
@@ -52,13 +55,15 @@ async fn a_cluster_is_a_copy_from_the_refusal_of_its_leases_until_it_holds_them(
     ] {
         verdict.note_leases(leases, &without(lacking));
         assert_eq!(problems.has(ProblemKind::ClusterCopied), expected);
+        assert_eq!(context.conditions.current().is_copy, expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_copy_notifies_while_all_originals_are_down() {
-    let problems = Problems::default();
-    let (mut verdict, mut overview) = (Verdict::new(problems.clone()), without(&[]));
+    let context = Context::system();
+    let problems = &context.problems;
+    let (mut verdict, mut overview) = (Verdict::new(&context), without(&[]));
     for (restored_nodes, is_muted) in [(vec![], true), (vec![1, 2], false), (vec![1], true)] {
         let archive = overview.archive.get_or_insert_default();
         (archive.copied_nodes, archive.restored_nodes) = (vec![1, 2], restored_nodes);
@@ -69,7 +74,7 @@ async fn a_copy_notifies_while_all_originals_are_down() {
 
 #[tokio::test(start_paused = true)]
 async fn a_process_waits_until_its_own_partitions_have_had_a_quorum() {
-    let mut verdict = Verdict::new(Problems::default());
+    let mut verdict = Verdict::new(&Context::system());
     let mut awaited = |lacking: &[usize], own: &[u32]| {
         let overview = without(lacking);
         verdict.note_cluster(&overview, false);
@@ -86,7 +91,7 @@ async fn a_process_waits_until_its_own_partitions_have_had_a_quorum() {
 #[tokio::test(start_paused = true)]
 async fn the_wait_for_replicas_to_catch_up_is_bounded() {
     for state in [ReplicaState::Lags, ReplicaState::Silent] {
-        let (mut verdict, mut overview) = (Verdict::new(Problems::default()), moving());
+        let (mut verdict, mut overview) = (Verdict::new(&Context::system()), moving());
         overview.partitions[1].replicas[1].state = state;
         for is_waiting in [true, true, false] {
             assert_eq!(verdict.awaited_catch_up(&overview, 1).is_some(), is_waiting);
@@ -118,14 +123,16 @@ fn a_node_waits_for_its_own_replicas_that_can_catch_up() {
 
 #[tokio::test(start_paused = true)]
 async fn an_archive_that_is_gone_is_a_problem_at_once() {
-    let problems = Problems::default();
-    let mut verdict = Verdict::new(problems.clone());
+    let context = Context::system();
+    let problems = &context.problems;
+    let mut verdict = Verdict::new(&context);
     let (kind, id) = (model::FailureKind::Unavailable, FailureCause::ArchiveAway.id());
     verdict.note_archive(Some(Failure::new(kind, id, "it does not respond")), None);
     assert!(!problems.has(ProblemKind::ArchiveFailing));
     let gone = archive::store::Error::Gone { archive: "memory:".to_owned() };
     verdict.note_archive(Some(gone.into()), None);
     assert!(problems.has(ProblemKind::ArchiveFailing));
+    assert!(context.conditions.current().is_archive_failing);
 }
 
 #[test]
@@ -159,8 +166,9 @@ fn only_a_lost_meta_group_needs_an_offline_recovery() {
 
 #[tokio::test(start_paused = true)]
 async fn an_election_is_no_problem_and_a_lasting_loss_of_quorum_is() {
-    let problems = Problems::default();
-    let mut verdict = Verdict::new(problems.clone());
+    let context = Context::system();
+    let problems = &context.problems;
+    let mut verdict = Verdict::new(&context);
     for (lacking, expected) in
         [(&[0][..], false), (&[], false), (&[0], false), (&[0], true), (&[], false)]
     {
@@ -172,8 +180,9 @@ async fn an_election_is_no_problem_and_a_lasting_loss_of_quorum_is() {
 
 #[tokio::test(start_paused = true)]
 async fn rulers_are_missed_only_with_a_quorum() {
-    let problems = Problems::default();
-    let mut verdict = Verdict::new(problems.clone());
+    let context = Context::system();
+    let problems = &context.problems;
+    let mut verdict = Verdict::new(&context);
     for (lacking, expected) in [(&[0][..], false), (&[], true)] {
         verdict.note_cluster(&without(lacking), false);
         verdict.note_rulers(true);
@@ -185,8 +194,9 @@ async fn rulers_are_missed_only_with_a_quorum() {
 
 #[tokio::test(start_paused = true)]
 async fn refused_writes_stay_a_problem_until_a_node_says_otherwise() {
-    let problems = Problems::default();
-    let mut verdict = Verdict::new(problems.clone());
+    let context = Context::system();
+    let problems = &context.problems;
+    let mut verdict = Verdict::new(&context);
     let mut overview = moving();
     overview.nodes[1].shortage = Some("the disk is full".to_owned());
     verdict.note_cluster(&overview, false);
@@ -196,15 +206,17 @@ async fn refused_writes_stay_a_problem_until_a_node_says_otherwise() {
     verdict.note_silence("no answer");
     let text = "writes to partition 1 are rejected: on node 2, the disk is full";
     assert_eq!(problems.current()[&ProblemKind::WritesRefused], text);
-    assert_eq!(problems.partitions(ProblemKind::WritesRefused), Some(vec![PartitionId(1)]));
+    assert_eq!(context.conditions.current().outage, PartitionOutage::Of([PartitionId(1)].into()));
     verdict.note_cluster(&moving(), false);
+    assert_eq!(context.conditions.current().outage, PartitionOutage::default());
     assert!(problems.current().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_quorum_that_another_node_confirms_is_not_lost() {
-    let problems = Problems::default();
-    let mut verdict = Verdict::new(problems.clone());
+    let context = Context::system();
+    let problems = &context.problems;
+    let mut verdict = Verdict::new(&context);
     for (seconds, lacking, is_confirmed, expected, is_cut_off) in [
         (0, &[0][..], false, None, false),
         (6, &[0], true, Some(ProblemKind::QuorumUnreachable), false),
@@ -217,4 +229,22 @@ async fn a_quorum_that_another_node_confirms_is_not_lost() {
         assert_eq!(problems.current().into_keys().collect::<Vec<_>>(), Vec::from_iter(expected));
         assert_eq!(verdict.cut_off().is_some(), is_cut_off);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_quorum_is_an_outage_after_the_grace_period_and_until_the_node_is_forgotten() {
+    let context = Context::system();
+    let outage = || context.conditions.current().outage;
+    let mut verdict = Verdict::new(&context);
+    verdict.note_cluster(&without(&[1]), false);
+    assert_eq!(outage(), PartitionOutage::default());
+    tokio::time::advance(QUORUM_GRACE).await;
+    for is_confirmed in [false, true] {
+        verdict.note_cluster(&without(&[1]), is_confirmed);
+        assert_eq!(outage(), PartitionOutage::Of([PartitionId(1)].into()));
+    }
+    verdict.note_silence("no answer");
+    assert_eq!(outage(), PartitionOutage::All);
+    verdict.note_forgotten();
+    assert_eq!(outage(), PartitionOutage::default());
 }

@@ -85,7 +85,7 @@ impl NodeArchive {
         );
         let imports = ImportService::new(retention.clone(), Arc::clone(&context.clock));
         let import_access = Arc::new(ImportAccess::of(config));
-        let queries = querier::Archive::new(context.problems.clone());
+        let queries = querier::Archive::new(context.conditions.clone());
         let is_ignored = config.archive_read_only;
         if is_ignored {
             queries.ignore();

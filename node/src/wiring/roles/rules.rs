@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::problems::ProblemKind;
 use chassis::{Context, Routes, process};
 use cluster::client::RulerMembership;
 use cluster::{Append, Evaluate};
@@ -100,7 +99,7 @@ impl RunningRuler {
 
     /// Leaves once the cluster has forgotten this node, which is permanent.
     async fn leave_if_forgotten(self, context: Context) {
-        while !context.problems.has(ProblemKind::NodeForgotten) {
+        while !context.conditions.current().is_forgotten {
             context.tasks.ticker().next(FORGOTTEN_INTERVAL).await;
         }
         // The ruler keeps running, so that it drops the groups that it had.

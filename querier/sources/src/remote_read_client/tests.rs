@@ -41,6 +41,15 @@ fn sampled(labels: &str, times: &[i64]) -> Vec<u8> {
 }
 
 #[tokio::test]
+async fn warnings_of_another_varve_are_passed_on() {
+    let content_type = format!("{STREAMED}\r\nx-varve-warning: first\r\nx-varve-warning: second");
+    let sent = response(200, &content_type, frame("a job=x", xor(&[1000])));
+    let server = TestServer::start(TYPE, vec![sent]).await;
+    let fetched = server.samples(&[Matcher::equal("job", "x")]).await.unwrap();
+    assert_eq!(fetched.warnings, ["first", "second"]);
+}
+
+#[tokio::test]
 async fn both_kinds_of_response_are_filtered_clipped_and_charged() {
     let frames = [
         frame("a job=x", xor(&[999, 1000])),

@@ -85,7 +85,7 @@ impl Pages {
                 Box::pin(self.read_part(part, &places, &mut read)).await?;
             }
         }
-        check_restored(incomplete())?;
+        check_restored(incomplete(), limiter)?;
         let PageRead { series, coarsest, .. } = read;
         let bytes: usize = series.iter().map(|(name, it)| labels_bytes(name) + it.bytes()).sum();
         limiter.reserve(bytes)?;

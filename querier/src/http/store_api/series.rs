@@ -1,8 +1,8 @@
 //! The response to `Series`. As in remote read, each page is a query of its own, so a slow client holds one page but no admission
 //! permit. Chunks are encoded when the client takes them.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -18,7 +18,9 @@ use super::{entries_max, label_set};
 use crate::engine::read::Pages;
 use crate::engine::read::with_rollups::{StoredPage, StoredSeries};
 use crate::http::QueryApi;
+use crate::query::limiter::QueryLimiter;
 use crate::query::waiting::selector_bytes;
+use crate::storage::archive::is_archive_end_warning;
 use crate::usage::ReaderKind;
 
 /// A message ends after so many bytes of chunks. gRPC clients accept four times as much by default.
@@ -37,6 +39,8 @@ struct SeriesAnswer {
     window_ms: i64,
     /// Tiers up to this one need no further warning.
     reported: Tier,
+    /// The other warnings that were sent.
+    warnings: BTreeSet<String>,
     series_left: usize,
 }
 
@@ -56,17 +60,36 @@ pub(super) async fn stream(
     let held_bytes = selector_bytes(&stored.matchers);
     let pages = engine.as_query_holding(&tenants, held_bytes, |limiter| async move {
         let pages = engine.pages(stored, move |labels| shown.show(labels), &limiter);
-        query_api.gather_list(pages).await
+        Ok((query_api.gather_list(pages).await?, take_warnings(&limiter)))
     });
-    let pages = pages.await?;
+    let (pages, first) = pages.await?;
+    let warnings = first.iter().cloned().collect();
     let (layout, window_ms) = (ChunkLayout::of(&asked.aggregates), asked.max_resolution_window);
     let (reported, series_left) = (Tier::Raw, entries_max(asked.limit));
-    let answer =
-        SeriesAnswer { api, tenants, range, view, pages, layout, window_ms, reported, series_left };
+    let answer = SeriesAnswer {
+        api,
+        tenants,
+        range,
+        view,
+        pages,
+        layout,
+        window_ms,
+        reported,
+        warnings,
+        series_left,
+    };
     let pages = stream::try_unfold(answer, |mut answer| async move {
         Ok::<_, Failure>(Box::pin(answer.next()).await?.map(|page| (page, answer)))
     });
-    Ok(pages.try_flatten().boxed())
+    let first = stream::iter(first.into_iter().map(SeriesResult::Warning).map(Ok));
+    Ok(first.chain(pages.try_flatten()).boxed())
+}
+
+/// Callers may fail on any warning, and expect a store of the archive to lack recent samples.
+fn take_warnings(limiter: &QueryLimiter) -> Vec<String> {
+    let mut warnings = limiter.take_warnings();
+    warnings.retain(|warning| !is_archive_end_warning(warning));
+    warnings
 }
 
 impl SeriesAnswer {
@@ -78,10 +101,13 @@ impl SeriesAnswer {
         let (engine, pages) = (&*self.api.engine, &mut self.pages);
         let (range, window_ms) = (self.range, self.window_ms);
         let page = engine.as_query(&self.tenants, |limiter| async move {
-            pages.next_with_rollups(engine, &limiter, range, window_ms).await
+            let page = pages.next_with_rollups(engine, &limiter, range, window_ms).await?;
+            Ok((page, take_warnings(&limiter)))
         });
-        let StoredPage { series, coarsest, memory } = page.await?;
-        let warning = self.warning(coarsest).map(SeriesResult::Warning);
+        let (StoredPage { series, coarsest, memory }, mut warnings) = page.await?;
+        warnings.retain(|warning| self.warnings.insert(warning.clone()));
+        warnings.extend(self.warning(coarsest));
+        let warnings = warnings.into_iter().map(SeriesResult::Warning);
         let mut shown = show(series, &self.view);
         let mut names: Vec<&Labels> = shown.iter().map(|(labels, _)| labels).collect();
         names.dedup();
@@ -93,7 +119,7 @@ impl SeriesAnswer {
             let _charged_until_sent = &memory;
             messages(label_set(&labels), layout.chunks(series))
         });
-        Ok(Some(stream::iter(warning.into_iter().chain(results).map(Ok)).boxed()))
+        Ok(Some(stream::iter(warnings.chain(results).map(Ok)).boxed()))
     }
 
     /// A store gateway would omit data that is coarser than requested. It is sent here, and Thanos Query would present

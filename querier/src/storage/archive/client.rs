@@ -31,12 +31,14 @@ use super::completeness::Completeness;
 use super::divided::{DividedFragment, without_names};
 use super::local_run::{LocalRuns, LocalRuntime, prefetch};
 use super::partition_answers::PartitionAnswers;
+use super::read_basis::{Boundary, ReadBasis};
 use super::tiers::{self, ReadOutput};
 use super::{Archive, ArchiveAccess, Sharding};
 use crate::query::failure::cut_off;
 use crate::query::lists::sort_distinct;
 use crate::storage::selection::StoredSelection;
 
+pub(crate) use archive_only::is_archive_end_warning;
 pub(crate) use deletes::DeleteCounts;
 pub(crate) use resume::{ArchiveBasis, ClusterVersion, ResumableAnswer};
 
@@ -108,7 +110,7 @@ impl ArchiveClient {
 
     /// The times of which the partitions have every sample.
     pub(crate) fn complete(&self) -> TimeRange {
-        TimeRange::new(self.completeness.since_ms(), TimestampMs::MAX)
+        self.completeness.boundary().complete()
     }
 
     /// The partitions that answer `fragment` now.
@@ -142,21 +144,22 @@ impl ArchiveClient {
         Ok(self.completeness.check(stream, needed_ms))
     }
 
-    /// Runs `fragment` over the partitions and the archive. Partitions compute the steps that read only `complete`, in which
-    /// they have every sample. Series have their names, see [`without_names`].
+    /// Runs `fragment` over the partitions and the archive. Partitions compute the steps that read nothing before
+    /// `boundary`. `basis` is set if the result cache has decided it. Series have their names, see [`without_names`].
     async fn run_with_archive(
         &self,
         fragment: &Fragment,
-        complete: TimeRange,
+        boundary: Boundary,
+        basis: Option<ReadBasis>,
     ) -> Result<FragmentStream, Failure> {
-        let divided = DividedFragment::new(fragment, complete)?;
+        let divided = DividedFragment::new(fragment, boundary.complete())?;
         let rt = Arc::new(LocalRuntime::new(fragment.account.clone()));
         let older = Box::pin(async {
             let Some(older) = divided.older() else {
                 let values = PartitionAnswers::empty([SourceId::Archive]).without_series();
                 return Ok(ReadOutput { values, partition_costs: stream::empty().boxed() });
             };
-            tiers::read(self, older, Arc::clone(&rt)).await
+            tiers::read(self, older, boundary, basis, Arc::clone(&rt)).await
         });
         let Some(newer) = divided.newer() else {
             let ReadOutput { values, partition_costs } = older.await?;
@@ -177,26 +180,31 @@ impl ArchiveClient {
         begin_with_archive(joined, newer.without_series()).await
     }
 
-    /// A snapshot of the archive with all samples of `tenant` in `range` that have left the partitions. `required` comes from
-    /// the partitions' answers to this read; without it, the store is checked for changes.
+    /// Decides how the archive completes the partitions' answers to a read of `range`. `required` comes from these answers;
+    /// without it, the store is checked for changes. An `earlier` decision of the same attempt stands unless samples have left
+    /// since.
     ///
     /// # Errors
-    /// When it cannot be read, or lacks some of these samples.
-    pub(super) async fn snapshot(
+    /// When the archive cannot be read, or lacks samples that have left the partitions.
+    pub(super) async fn decide(
         &self,
         tenant: &TenantId,
         range: TimeRange,
         required: Option<CatalogVersion>,
-    ) -> Result<ArchiveSnapshot, Failure> {
+        earlier: Option<ReadBasis>,
+    ) -> Result<ReadBasis, Failure> {
         // Before the snapshot: samples that had left by then were in the archive.
-        let since_ms = self.completeness.since_ms();
-        // That day may have left only a partition that this read has not asked. An older catalog would show it as a gap.
-        let left = Day::of(since_ms.saturating_sub(1));
+        let boundary = self.completeness.boundary();
         let required = required.filter(|_| self.is_linearizable);
+        if let Some(earlier) = earlier.filter(|it| it.completes(boundary, required)) {
+            return Ok(earlier);
+        }
+        // That day may have left only a partition that this read has not asked. An older catalog would show it as a gap.
+        let left = Day::of(boundary.since_ms.saturating_sub(1));
         let archive = self.archive.snapshot_at_least(required, left).await?;
-        archive.check_complete(tenant, range, since_ms).await?;
+        archive.check_complete(tenant, range, boundary.since_ms).await?;
         self.count_if_restoring(&archive);
-        Ok(archive)
+        Ok(ReadBasis { boundary, required, archive })
     }
 
     /// Records a read for [`Self::watch_restore`].
@@ -230,6 +238,7 @@ impl ArchiveClient {
         move || {
             let was_restoring = self.restoring_reads.load(Ordering::Relaxed) != before;
             let is_affected = was_restoring && start_ms < self.completeness.since_ms();
+            let is_affected = is_affected || earlier == Some(IncompleteReason::Restoring);
             is_affected
                 .then_some(IncompleteReason::Restoring)
                 .or_else(|| self.incomplete_reason(start_ms))
@@ -297,7 +306,7 @@ impl ArchiveClient {
             // After a failure, such as a concurrent split, the store is checked instead.
             required = CatalogVersion::covering(states.iter().flatten().map(|state| state.catalog));
         }
-        self.snapshot(tenant, *range, required).await.map(Some)
+        Ok(Some(self.decide(tenant, *range, required, None).await?.archive))
     }
 
     /// The same client with other `options` for the partitions, unless these change nothing.
@@ -330,7 +339,8 @@ impl IngesterReader for ArchiveClient {
             return self.run_on_partitions(fragment, None).await;
         }
         // Boxed, so that other fragments do not take the memory of all that this may need.
-        let messages = Box::pin(self.run_with_archive(&fragment, self.complete())).await?;
+        let boundary = self.completeness.boundary();
+        let messages = Box::pin(self.run_with_archive(&fragment, boundary, None)).await?;
         Ok(without_names(&fragment, messages))
     }
 

@@ -7,10 +7,9 @@ use cluster::FragmentMessage;
 use cluster::client::FragmentStream;
 use futures::stream::StreamExt;
 use model::failure::FailureCause;
-use model::{Day, Failure, FailureKind, TimeRange, TimestampMs};
-use promql::annotation::{Annotation, Level};
+use model::{Failure, FailureKind, TimeRange, TimestampMs};
 
-const HOUR_MS: i64 = 3_600_000;
+use super::read_basis::Boundary;
 
 /// Since when all partitions have every sample. Days only leave and the reach only rises, so this only grows while
 /// the cluster has an archive. All clones are the same.
@@ -43,10 +42,8 @@ impl Completeness {
         self.0.since_ms.load(Ordering::Relaxed)
     }
 
-    /// The first instant of the first day that the partitions have whole. An import can end within a day, whose rollups
-    /// in the archive may include later samples of the partitions. So all of that day is joined sample by sample.
-    pub(super) fn whole_days_since_ms(&self) -> TimestampMs {
-        Day::of(self.since_ms().saturating_sub(1)).end_ms().saturating_add(1)
+    pub(super) fn boundary(&self) -> Boundary {
+        Boundary { since_ms: self.since_ms() }
     }
 
     /// Forgets what partitions have said, because the cluster has given up an archive without samples.
@@ -65,22 +62,6 @@ impl Completeness {
     /// Whether [`Self::reset`] has forgotten anything. It may still be true, so partitions have to be asked again.
     pub(super) fn has_forgotten(&self) -> bool {
         self.0.has_forgotten.load(Ordering::Relaxed)
-    }
-
-    /// A warning if `needs` includes times that partitions have deleted after `archived`, the archive's newest day.
-    pub(super) fn deletion_warning(&self, archived: Day, needs: TimeRange) -> Option<Annotation> {
-        let since_ms = self.since_ms();
-        let deleted =
-            TimeRange::new(archived.end_ms().saturating_add(1), since_ms.saturating_sub(1));
-        // Retention cuts at the start of a window. Any other instant follows a day that has left, or the reach.
-        let is_cut = archived > Day::NONE && since_ms % HOUR_MS == 0 && !deleted.is_empty();
-        let text = || {
-            let (first, last) = (Day::of(deleted.start_ms), Day::of(deleted.end_ms));
-            format!(
-                "samples of {first} to {last} (UTC) are missing: the nodes deleted them while archiving was paused"
-            )
-        };
-        (is_cut && deleted.overlaps(needs)).then(|| Annotation::new(Level::Warning, text()))
     }
 
     /// Whether any partition has answered yet.

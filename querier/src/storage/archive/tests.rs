@@ -2,10 +2,11 @@
 //! archive. Both answers are equal, to the bit.
 
 mod cached_catalog;
-mod filled_archive;
+pub(super) mod filled_archive;
 mod merged;
 mod refreshed;
 mod tiers;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chassis::conditions::PartitionOutage;
 use chassis::problems::ProblemKind;
 use cluster::RoutingTable;
 use model::{Cut, KeyRange, PartitionId, Region, RegionMap, TenantId};
@@ -108,11 +109,11 @@ async fn the_outage_of_a_partition_keeps_only_the_alerts_of_its_tenants() {
     for (lost, expected) in [(0, &["Absent"][..]), (1, &["Absent", "Down a kept"])] {
         let site = before_the_outage().await;
         site.parts.routes.publish(routes.clone());
-        let problem = site.parts.context.problems.handle(ProblemKind::QuorumLost);
-        problem.report_in(Some("no quorum".to_owned()), vec![PartitionId(lost)]);
+        let conditions = &site.parts.context.conditions;
+        conditions.update(|it| it.outage = PartitionOutage::Of([PartitionId(lost)].into()));
         site.at(635).await;
         assert_eq!(active(&site).await, expected);
-        problem.clear();
+        conditions.update(|it| it.outage = PartitionOutage::default());
         site.at(900).await;
         assert_eq!(active(&site).await, expected);
         site.at(975).await;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::template::QuerySample;
-use chassis::problems::ProblemKind;
 use cluster::{Evaluation, Expression, TimeSeries};
 use model::TimestampMs;
 use promql::ast::ValueType;
@@ -55,7 +54,7 @@ impl RuleEvaluation<'_> {
             let text = "rule result is not a vector or scalar";
             return Err(EvaluationFailure::Failed(text.to_owned()));
         }
-        let may_hang = self.runner.context.problems.has(ProblemKind::ArchiveFailing)
+        let may_hang = self.runner.context.conditions.current().is_archive_failing
             && self.may_read_archive(expression);
         let evaluation = Evaluation {
             tenant: self.group.id.tenant.clone(),

@@ -8,7 +8,7 @@ use model::{Day, Failure, TimestampMs};
 use promql::annotation::{Annotation, Level};
 use promql::fragment::Fragment;
 
-use super::resume::annotated;
+use super::super::read_basis::annotated;
 use super::{ArchiveClient, PartitionAnswers, without_names};
 
 impl ArchiveClient {
@@ -26,7 +26,8 @@ impl ArchiveClient {
     ) -> Result<FragmentStream, Failure> {
         let shipped = self.observe_archive_end().await?;
         let messages = if self.needs_archive(&fragment) {
-            without_names(&fragment, self.run_with_archive(&fragment, self.complete()).await?)
+            let boundary = self.completeness.boundary();
+            without_names(&fragment, self.run_with_archive(&fragment, boundary, None).await?)
         } else {
             PartitionAnswers::empty([SourceId::Archive]).without_series()
         };
@@ -46,6 +47,13 @@ impl ArchiveClient {
     }
 }
 
+const ONLY_ARCHIVE: &str = "this querier reads only the archive";
+
+/// Whether `warning` only says where the archive ends.
+pub(crate) fn is_archive_end_warning(warning: &str) -> bool {
+    warning.starts_with(ONLY_ARCHIVE)
+}
+
 fn end_warning(shipped: Day, end_ms: TimestampMs) -> Option<String> {
     if end_ms < after(shipped) {
         return None;
@@ -55,7 +63,7 @@ fn end_warning(shipped: Day, end_ms: TimestampMs) -> Option<String> {
         day => format!("ends with {day} (UTC)"),
     };
     Some(format!(
-        "this querier reads only the archive, which {extent}; newer samples are missing unless they were imported or restored"
+        "{ONLY_ARCHIVE}, which {extent}; newer samples are missing unless they were imported or restored"
     ))
 }
 

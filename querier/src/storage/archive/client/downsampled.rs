@@ -36,7 +36,7 @@ impl ArchiveClient {
     ) -> Result<DownsampledDays, Failure> {
         let StoredSelection { tenants, matchers, range } = selection;
         let mut days = DownsampledDays { stretches: vec![], raw_start_ms: range.start_ms };
-        let end_ms = self.completeness.whole_days_since_ms().saturating_sub(1);
+        let end_ms = self.completeness.boundary().whole_days_since_ms().saturating_sub(1);
         let range = TimeRange::new(range.start_ms, range.end_ms.min(end_ms));
         if range.is_empty() {
             return Ok(days);
@@ -81,7 +81,7 @@ impl ArchiveClient {
         limiter: &QueryLimiter,
     ) -> Result<Vec<SeriesRollups>, Failure> {
         let tenant = selection.tenants.first();
-        let archive = self.snapshot(tenant, selection.range, None).await?;
+        let archive = self.decide(tenant, selection.range, None, None).await?.archive;
         let selected = archive.select_rolled(tenant, &selection.matchers, stretches).await?;
         let (runs, mut all) = find(selected.series(), wanted);
         let (mut reader, mut cost, mut done) = (selected.reader(runs), ReadCost::default(), 0);

@@ -28,10 +28,10 @@ use cluster::client::{
 };
 use futures::stream::StreamExt;
 use model::{Failure, TimeRange, TimestampMs};
-use promql::annotation::Annotation;
 use promql::fragment::Fragment;
 
 use super::super::partition_answers::PartitionAnswers;
+use super::super::read_basis::{ReadBasis, annotated};
 use super::super::tiers;
 use super::{ArchiveClient, or_empty};
 
@@ -128,11 +128,8 @@ impl ArchiveClient {
             self.standing(fragment, known).await?;
         let mut basis = None;
         if self.needs_archive(fragment) {
-            let archive = self.snapshot(&fragment.tenant, fragment.needs(), catalog).await?;
-            let complete = self.complete();
-            let older = archived_steps(fragment, complete).needs();
-            let archive = archive.version(&fragment.tenant, older).await?;
-            basis = Some(ArchiveBasis { complete, archive });
+            let read = self.decide(&fragment.tenant, fragment.needs(), catalog, None).await?;
+            basis = Some(ArchiveBasis::of(&read, fragment).await?);
         }
         let unchanged = match (&basis, earlier.map(|earlier| &earlier.basis)) {
             (None, Some(None)) => steps,
@@ -149,19 +146,20 @@ impl ArchiveClient {
         earlier: Option<&ArchiveBasis>,
     ) -> Result<ResumableAnswer, Failure> {
         let partitions = self.standing(&fragment, known).await?;
-        let archive = self.snapshot(&fragment.tenant, fragment.needs(), partitions.catalog).await?;
-        let complete = self.complete();
-        let older = archived_steps(&fragment, complete);
-        let annotations = tiers::annotations(self, &archive, &older).await?;
-        let archive = archive.version(&fragment.tenant, older.needs()).await?;
-        let basis = ArchiveBasis { complete, archive };
+        let read =
+            self.decide(&fragment.tenant, fragment.needs(), partitions.catalog, None).await?;
+        // They also concern the steps that the caller has.
+        let older = archived_steps(&fragment, read.boundary.complete());
+        let annotations = tiers::annotations(&read, &older, self.resolution).await?;
+        let basis = ArchiveBasis::of(&read, &fragment).await?;
         let standing = earlier.map_or(0, |earlier| basis.standing_steps(&fragment, earlier));
         let standing = standing.min(partitions.standing);
         let messages = if standing == fragment.grid.steps {
             let sources = partitions.versions.iter().map(|(source, _)| *source);
             PartitionAnswers::empty(sources).without_series()
         } else {
-            let rest = self.run_with_archive(&fragment.after(standing), complete).await?;
+            let rest =
+                self.run_with_archive(&fragment.after(standing), read.boundary, Some(read)).await?;
             annotated(rest, annotations)
         };
         let messages = partitions.with_resume_points(messages, standing);
@@ -194,24 +192,13 @@ fn archived_steps(fragment: &Fragment, complete: TimeRange) -> Fragment {
     fragment.at_steps(0..fragment.steps_within(complete).start.max(1))
 }
 
-/// Has the archive's part of `messages` say what is said of all steps, also of those that the caller has.
-pub(super) fn annotated(messages: FragmentStream, of_all: Vec<Annotation>) -> FragmentStream {
-    if of_all.is_empty() {
-        return messages;
-    }
-    let messages = messages.map(move |mut message| {
-        if let Ok(FragmentMessage::End { source: SourceId::Archive, annotations, .. }) =
-            &mut message
-        {
-            annotations.retain(|annotation| !of_all.contains(annotation));
-            annotations.extend_from_slice(&of_all);
-        }
-        message
-    });
-    messages.boxed()
-}
-
 impl ArchiveBasis {
+    async fn of(read: &ReadBasis, fragment: &Fragment) -> Result<Self, Failure> {
+        let complete = read.boundary.complete();
+        let older = archived_steps(fragment, complete).needs();
+        Ok(Self { complete, archive: read.archive.version(&fragment.tenant, older).await? })
+    }
+
     /// How many of the first steps of `fragment` are what they were by `earlier`, as far as the partitions do not know it.
     fn standing_steps(&self, fragment: &Fragment, earlier: &Self) -> usize {
         let unchanged = fragment.steps_before(self.archive.unchanged_before(&earlier.archive));

@@ -208,3 +208,16 @@ async fn an_accepted_gap_is_readable_at_once_with_the_cached_catalog() {
     assert_eq!(answer(&sides.divided, uncached("query")).await.0, 200);
     assert!(sides.opened.cached_snapshot(second, day).is_some());
 }
+
+#[tokio::test]
+async fn a_cacheable_query_takes_one_snapshot_unless_samples_may_have_left_meanwhile() {
+    let warm = WarmQuerier::new().await;
+    let snapshots = async |query| {
+        let before = warm.sides.opened.snapshots.load(Ordering::Relaxed);
+        assert_eq!(answer(&warm.sides.divided, range(query, -300, 25, STEP)).await.0, 200);
+        warm.sides.opened.snapshots.load(Ordering::Relaxed) - before
+    };
+    assert_eq!(snapshots("rate(http_total[5m])").await, 1);
+    warm.sides.ingesters.require_catalog(0, None);
+    assert_eq!(snapshots("irate(http_total[5m])").await, 2);
+}

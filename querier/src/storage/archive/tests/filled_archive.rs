@@ -33,34 +33,34 @@ const DISTRIBUTED: &str = "http_total";
 
 /// The pages of a file of float rollups.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct PageLayout {
+pub(crate) struct PageLayout {
     /// Whether they have the size of version 0.4.0.
-    pub(super) is_old: bool,
+    pub(crate) is_old: bool,
     /// The row of the test's series after which a page ends, modulo their number of rows. `None` adds no padding.
-    pub(super) last_row: Option<usize>,
+    pub(crate) last_row: Option<usize>,
 }
 
 /// An archive that gets a day at a time.
 #[derive(Debug)]
-pub(super) struct FilledArchive {
-    pub(super) store: ArchiveStore,
+pub(crate) struct FilledArchive {
+    pub(crate) store: ArchiveStore,
     clock: Arc<dyn Clock>,
     merges: u64,
     /// The newest day.
-    pub(super) archived: Day,
+    pub(crate) archived: Day,
     /// Days up to this instant are imported, and do not count as archived.
-    pub(super) reach_ms: TimestampMs,
-    pub(super) is_restoring: bool,
+    pub(crate) reach_ms: TimestampMs,
+    pub(crate) is_restoring: bool,
     /// Whether new rollups are marked as estimated.
-    pub(super) is_estimated: bool,
+    pub(crate) is_estimated: bool,
     /// The layout of new rollups.
-    pub(super) layout: PageLayout,
+    pub(crate) layout: PageLayout,
     /// All that were ever written.
     files: Vec<Path>,
 }
 
 impl FilledArchive {
-    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         let (store, archived) = (empty_archive(), Day::NONE);
         Self {
             store,
@@ -77,7 +77,7 @@ impl FilledArchive {
 
     /// Merges the samples that `series` have of `day`, in the place of those that it has. They are in the order of the
     /// archive.
-    pub(super) async fn merge(&mut self, day: Day, series: &[MemorySeries]) {
+    pub(crate) async fn merge(&mut self, day: Day, series: &[MemorySeries]) {
         self.merges += 1;
         if day > Day::of_newest(self.reach_ms) {
             self.archived = self.archived.max(day);
@@ -106,12 +106,12 @@ impl FilledArchive {
     }
 
     /// Rolls the samples that `series` have of `day` up, for all tiers.
-    pub(super) async fn roll_up(&self, day: Day, series: &[MemorySeries]) {
+    pub(crate) async fn roll_up(&self, day: Day, series: &[MemorySeries]) {
         self.roll_up_for(&Tier::ALL[1..], day, series).await;
     }
 
     /// The same for some `tiers`.
-    pub(super) async fn roll_up_for(&self, tiers: &[Tier], day: Day, series: &[MemorySeries]) {
+    pub(crate) async fn roll_up_for(&self, tiers: &[Tier], day: Day, series: &[MemorySeries]) {
         let (tables, tenant) = (self.tables(), TenantId::anonymous());
         let numbers = series.iter().map(|of| {
             let samples = of.numbers.iter().map(|(t, value)| (*t, *value, 0));
@@ -193,7 +193,7 @@ impl FilledArchive {
     }
 
     /// Takes a day out of the tables of a tier, as happens at the end of its retention.
-    pub(super) async fn expire(&self, tier: Tier, day: Day) {
+    pub(crate) async fn expire(&self, tier: Tier, day: Day) {
         let (tables, tenant) = (self.tables(), TenantId::anonymous());
         for table in [tables.tier(&tenant, tier), tables.histogram_tier(&tenant, tier)] {
             let Some(snapshot) = table.snapshot().await.unwrap() else { continue };
@@ -204,7 +204,7 @@ impl FilledArchive {
     }
 
     /// Rewrites the raw floats of a day with only the series that a retention override keeps.
-    pub(super) async fn keep_only(&self, day: Day, series: &[MemorySeries], kept: Matcher) {
+    pub(crate) async fn keep_only(&self, day: Day, series: &[MemorySeries], kept: Matcher) {
         let table = self.tables().tier(&TenantId::anonymous(), Tier::Raw);
         let snapshot = table.snapshot().await.unwrap().unwrap();
         let old: Vec<_> = snapshot.files().filter(|it| day_of(it) == Some(day)).cloned().collect();
@@ -229,7 +229,7 @@ impl FilledArchive {
     }
 
     /// Deletes all samples from the store. The tables still name their files.
-    pub(super) async fn lose_samples(&mut self) {
+    pub(crate) async fn lose_samples(&mut self) {
         let files = stream::iter(std::mem::take(&mut self.files)).map(Ok).boxed();
         let mut deleted = self.store.objects().delete_stream(files);
         while let Some(deleted) = deleted.next().await {
@@ -238,7 +238,7 @@ impl FilledArchive {
     }
 
     /// The path and the tail of a file with floats of `tier`.
-    pub(super) async fn first_file(&self, tier: Tier) -> (Path, FileTail) {
+    pub(crate) async fn first_file(&self, tier: Tier) -> (Path, FileTail) {
         let table = self.tables().tier(&TenantId::anonymous(), tier);
         let snapshot = table.snapshot().await.unwrap().unwrap();
         let file = snapshot.files().next().unwrap();

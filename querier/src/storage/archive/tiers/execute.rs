@@ -38,7 +38,6 @@ impl ReadPlan {
         permit: Arc<OwnedSemaphorePermit>,
     ) -> FragmentStream {
         let Self { fragment, fetched, selection } = self;
-        selection.warning.iter().for_each(|it| rt.annotate(it.clone()));
         let ArchiveSelection {
             tiers, widening, samples: archived, rollups: rolled, spread, ..
         } = selection;

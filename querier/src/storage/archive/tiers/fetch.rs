@@ -42,7 +42,7 @@ pub(super) async fn samples(
     // This check cannot fail. It records the days that have left, which the archive must have.
     let stream = client.completeness.check(stream, TimestampMs::MAX);
     let samples = PartitionAnswers::receive(stream, &client.partitions_of(fragment), rt).await?;
-    Ok(PartitionInput::new(samples, None, client.completeness.whole_days_since_ms())?)
+    Ok(PartitionInput::new(samples, None, client.completeness.boundary().whole_days_since_ms())?)
 }
 
 /// Fetches rollups between `cuts` from `since_ms` on, and the late samples before that. `None` if a partition sends no rollups.

@@ -2,22 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use ::archive::incomplete::IncompleteReason;
 use ::archive::select::{
     ArchiveSnapshot, ArchivedSeries, CatalogProgress, RolledSelection, Stretch, TierDays,
 };
 use cluster::client::reads::{ResolutionMode, SourceResolution};
 use futures::future::try_join;
 use model::{Day, Failure, Tier, TimeRange, TimestampMs};
-use promql::annotation::{Annotation, Level};
+use promql::annotation::Annotation;
 use promql::fragment::{Fragment, RangeFunction, RollupNeeds, Window};
 use promql::observe::ArchivePart;
-use promql::op::OperatorRuntime;
 
-use super::super::client::ArchiveClient;
 use super::super::cover::{Cover, Demand, Spread};
 use super::super::cuts;
-use super::super::local_run::LocalRuntime;
+use super::super::read_basis::ReadBasis;
 use super::super::widening::Widening;
 use super::cost::{ReadCosts, coarsest_joined, may_check_sums, numbers_to_read};
 use super::fetch::PartitionInput;
@@ -41,7 +38,6 @@ pub(super) struct ArchiveSelection {
     pub(super) spread: Option<Spread>,
     /// The catalog of the snapshot, which peers need for their shards.
     pub(super) catalog: CatalogProgress,
-    pub(super) warning: Option<Annotation>,
 }
 
 /// The time ranges that are read from each tier.
@@ -68,23 +64,15 @@ pub(super) enum ScanKind {
 impl ReadPlan {
     /// Selects the archived data that completes `fetched`.
     pub(super) async fn new(
-        client: &ArchiveClient,
+        basis: &ReadBasis,
         fragment: Fragment,
         fetched: PartitionInput,
-        rt: &LocalRuntime,
+        resolution: SourceResolution,
     ) -> Result<Self, Failure> {
-        // After the fetch: samples that left a partition before it answered are in this snapshot.
-        let archive =
-            client.snapshot(&fragment.tenant, fragment.needs(), fetched.required_catalog()).await?;
-        let demand = demand(client.resolution, &fragment, fetched.since_ms, fragment.rolls_up());
-        let mut selection =
-            ArchiveSelection::new(&archive, &fragment, &demand, &fetched, client.resolution.mode)
+        let demand = demand(resolution, &fragment, fetched.since_ms, fragment.rolls_up());
+        let selection =
+            ArchiveSelection::new(&basis.archive, &fragment, &demand, &fetched, resolution.mode)
                 .await?;
-        let deleted = client.completeness.deletion_warning(archive.archived(), fragment.needs());
-        deleted.into_iter().for_each(|warning| rt.annotate(warning));
-        if client.is_bulk {
-            selection.samples.set_bulk();
-        }
         report_cover(&fragment, &selection.tiers.cover);
         Ok(Self { fragment, fetched, selection })
     }
@@ -121,7 +109,6 @@ impl ArchiveSelection {
             rollups,
             spread: demand.spread,
             catalog: archive.progress(),
-            warning: restore_warning(archive),
         })
     }
 }
@@ -247,31 +234,18 @@ pub(super) fn demand(
 }
 
 /// The warnings and infos of an archive read of all steps of `fragment`.
-pub(crate) async fn annotations(
-    client: &ArchiveClient,
-    archive: &ArchiveSnapshot,
+pub(in crate::storage::archive) async fn annotations(
+    basis: &ReadBasis,
     fragment: &Fragment,
+    resolution: SourceResolution,
 ) -> Result<Vec<Annotation>, Failure> {
-    let demand = demand(
-        client.resolution,
-        fragment,
-        client.completeness.whole_days_since_ms(),
-        fragment.rolls_up(),
-    );
-    let days = archive
-        .tier_days_around(&fragment.tenant, &fragment.selector.matchers, demand.range)
-        .await?;
+    let since_ms = basis.boundary.whole_days_since_ms();
+    let demand = demand(resolution, fragment, since_ms, fragment.rolls_up());
+    let matchers = &fragment.selector.matchers;
+    let days = basis.archive.tier_days_around(&fragment.tenant, matchers, demand.range).await?;
     let cover = Cover::new(&demand, &days, &BTreeSet::new());
-    let infos =
-        Widening::new(client.resolution.mode, fragment, &cover).annotations(fragment, &cover);
-    let deleted = client.completeness.deletion_warning(archive.archived(), fragment.needs());
-    Ok(infos.into_iter().chain(restore_warning(archive)).chain(deleted).collect())
-}
-
-fn restore_warning(archive: &ArchiveSnapshot) -> Option<Annotation> {
-    archive
-        .is_restoring()
-        .then(|| Annotation::new(Level::Warning, IncompleteReason::Restoring.warning()))
+    let infos = Widening::new(resolution.mode, fragment, &cover).annotations(fragment, &cover);
+    Ok(infos.into_iter().chain(basis.warnings(fragment.needs())).collect())
 }
 
 /// Records the chosen tiers if the query is traced or explained.
@@ -288,3 +262,6 @@ pub(super) fn selector_text(fragment: &Fragment) -> String {
         fragment.selector.matchers.iter().map(ToString::to_string).collect();
     format!("{{{}}}", matchers.join(", "))
 }
+
+#[cfg(test)]
+mod tests;
