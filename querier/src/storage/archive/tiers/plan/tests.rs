@@ -56,7 +56,7 @@ async fn the_archive_is_planned_up_to_the_boundary_with_rollups_for_expired_days
     assert_ne!(parts[0].tier, Tier::Raw);
     assert_eq!(parts[0].range.end_ms, DAYS[0].end_ms());
     assert_eq!(parts[parts.len() - 1].range.end_ms, DAYS[2].end_ms());
-    assert_eq!(plan.selection.samples.series().len(), 1);
+    assert_eq!(plan.selection.rollups.series().len(), 1);
     assert_eq!(basis.warnings(fragment().needs()), []);
 }
 
