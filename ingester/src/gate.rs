@@ -96,7 +96,7 @@ struct Shared {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the process and its growing series need {used_bytes} bytes of memory, {what} are accepted up to {limit_bytes} \
-     (--ingester.memory-limit; give it {} MiB, add nodes, or see /docs/operations/reduce.md#stop-a-cardinality-explosion)",
+     (--ingester.memory-limit); give the node {} MiB, add nodes, or see /docs/operations/reduce.md#stop-a-cardinality-explosion",
     needed_bytes(*used_bytes) >> 20
 )]
 pub(crate) struct Shortage {
