@@ -310,8 +310,8 @@ impl Standing {
             ),
             Self::Outdated { holder } => format!(
                 "this data directory is a copy or a restored backup: the archive {archive} was last used by {holder}, so this \
-                 node neither writes to it nor deletes from it; if that node is permanently gone, run varve archive \
-                 take-over"
+                 node neither writes to it nor deletes from it; if that node is permanently gone, or this copy has replaced \
+                 its directory, run varve archive take-over"
             ),
             Self::Unconfirmed => format!(
                 "the nodes of this cluster do not hold their leases in the archive {archive}, so it may be a copy or a \

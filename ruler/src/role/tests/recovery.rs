@@ -91,6 +91,25 @@ async fn an_ended_alert_of_a_lost_log_keeps_its_record_until_receivers_can_know(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_firing_alert_of_a_lost_log_is_kept_as_after_any_outage() {
+    let site = RulerSite::start(RULES);
+    site.samples.add("up a", 0, 130, 0.0);
+    site.samples.add("up a", 131, 3000, 1.0);
+    site.at(130).await;
+    let firing = alert_records(&site).await;
+    roll_back(&site, &[]).await;
+    let site = site.restart(RULES);
+    site.at(200).await;
+    assert!(!is_dispatched(&site).await);
+
+    roll_back(&site, &firing).await;
+    site.at(400).await;
+    assert!(is_dispatched(&site).await);
+    site.at(470).await;
+    assert!(!is_dispatched(&site).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_reload_that_loses_nothing_writes_no_alert() {
     let site = RulerSite::start("groups: [{name: g, rules: [{alert: A, expr: vector(time())}]}]");
     site.at(130).await;

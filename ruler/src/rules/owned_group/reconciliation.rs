@@ -5,8 +5,8 @@
 //!
 //! - A write has timed out, but was committed. Before the next evaluation, the group adopts the alerts that the write has
 //!   stored. It restores the records that the write has deleted, and the evaluation deletes them again if necessary.
-//! - A recovery has lost writes, or has brought back those of a lost log. The group repeats its own. It adopts the ended alerts
-//!   that it does not know, because receivers may not have been notified of their end yet.
+//! - A recovery has lost writes, or has brought back those of a lost log. The group repeats its own. It adopts the firing and
+//!   ended alerts that it does not know, because receivers may have been notified of them. Its evaluations then end them.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +84,7 @@ impl GroupState {
         self.group.rule_keys.iter().zip(current).chain(&self.leftovers.alerts)
     }
 
-    /// Adopts the alerts of unconfirmed writes, unless the group has a newer version, and ended alerts that it does not know.
+    /// Adopts the alerts of unconfirmed writes, unless the group has a newer version, and unknown alerts that have fired.
     fn adopt_records(&mut self, records: &[Record]) {
         let (_, recorded) = decode_alerts(records, &[]);
         let is_unconfirmed =
@@ -95,7 +95,7 @@ impl GroupState {
             let known = known.or_else(|| self.leftovers.alerts.get(&rule_key));
             alerts.retain(|fingerprint, alert| match known.and_then(|it| it.get(fingerprint)) {
                 Some(known) => is_unconfirmed(alert) && known.recorded_at_ms < alert.recorded_at_ms,
-                None => is_unconfirmed(alert) || alert.state == AlertState::Inactive,
+                None => is_unconfirmed(alert) || alert.state != AlertState::Pending,
             });
             match index {
                 _ if alerts.is_empty() => {}
