@@ -50,6 +50,7 @@ pub use self::inventory::{
 };
 pub use self::protocol::{FetchedList, SampleProtocol, SampleRequest};
 pub use self::registry::{SourceSet, Sources};
+pub use self::response::ONLY_ARCHIVE_WARNING;
 pub use self::scope::SeriesScope;
 pub use self::settings::{SourceSettings, StockRemoteRead};
 pub use self::source::{Responses, Source, SourceCall};

@@ -12,6 +12,9 @@ use crate::charge::Charge;
 use crate::error::excerpt;
 use crate::{Endpoint, SourceError};
 
+/// The beginning of the warning that says where the archive ends, if a querier reads nothing else.
+pub const ONLY_ARCHIVE_WARNING: &str = "this querier reads only the archive";
+
 /// How much of an error's body is read.
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
@@ -77,9 +80,12 @@ impl<'a> Response<'a> {
         self.inner.headers.get(name)?.to_str().ok()
     }
 
-    /// Why a Varve may have left out samples.
+    /// Why a Varve may have left out samples. A source of archived samples is expected to lack recent ones.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
-        self.inner.headers.get_all(WARNING).iter().filter_map(|it| it.to_str().ok())
+        let warnings = self.inner.headers.get_all(WARNING).iter();
+        warnings
+            .filter_map(|it| it.to_str().ok())
+            .filter(|it| !it.starts_with(ONLY_ARCHIVE_WARNING))
     }
 
     pub(crate) fn content_type(&self) -> &str {

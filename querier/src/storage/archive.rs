@@ -68,7 +68,6 @@ use self::completeness::Completeness;
 
 pub(crate) use client::{
     ArchiveBasis, ArchiveClient, ClusterVersion, DeleteCounts, ResumableAnswer,
-    is_archive_end_warning,
 };
 pub(crate) use divided::{DividedFragment, with_names, without_names};
 pub(crate) use local_run::{LocalRuntime, pass_on};

@@ -171,9 +171,8 @@ impl MergeRound<'_> {
                 }
                 Ok(false) => {}
                 Err(failure) if !are_alerts_written && !failure.is_retryable() => {
-                    self.write_alerts_by_tenant(changes).await;
-                    are_alerts_written = true;
-                    self.write(Vec::new(), Some(alerts_marker.clone())).await?;
+                    are_alerts_written = self.write_alerts_by_tenant(changes).await?
+                        && self.write(Vec::new(), Some(alerts_marker.clone())).await?;
                 }
                 Err(failure) => return Err(failure),
             }
@@ -232,22 +231,24 @@ impl MergeRound<'_> {
     }
 
     /// For a merge that exceeds a limit. An alert storm of one tenant then blocks neither edits nor the alerts of others.
-    async fn write_alerts_by_tenant(&self, changes: Vec<LostChange>) {
+    /// Returns `false` if another writer has changed one of the records.
+    async fn write_alerts_by_tenant(&self, changes: Vec<LostChange>) -> Result<bool, Failure> {
         let mut by_tenant = BTreeMap::<String, Vec<LostChange>>::new();
         for change in changes.into_iter().filter(is_alerting) {
             let tenant = change.condition.key.split('/').nth(1).unwrap_or_default();
             by_tenant.entry(tenant.to_owned()).or_default().push(change);
         }
         for (tenant, changes) in by_tenant {
-            let written = self.write(changes, None).await;
-            if written != Ok(true) {
-                let error = written.err().map(|failure| failure.to_string());
-                warn!(
+            match self.write(changes, None).await {
+                Ok(true) => {}
+                Err(error) if !error.is_retryable() => warn!(
                     tenant,
-                    error, "failed to recover alerts; those that have ended may not be resolved"
-                );
+                    %error, "failed to recover alerts; those that have ended may not be resolved"
+                ),
+                unfinished => return unfinished,
             }
         }
+        Ok(true)
     }
 }
 

@@ -41,8 +41,10 @@ fn sampled(labels: &str, times: &[i64]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn warnings_of_another_varve_are_passed_on() {
-    let content_type = format!("{STREAMED}\r\nx-varve-warning: first\r\nx-varve-warning: second");
+async fn warnings_of_another_varve_are_passed_on_except_the_end_of_its_archive() {
+    let warnings = ["first", crate::ONLY_ARCHIVE_WARNING, "second"];
+    let headers = warnings.map(|warning| ["\r\nx-varve-warning: ", warning].concat());
+    let content_type = format!("{STREAMED}{}", headers.concat());
     let sent = response(200, &content_type, frame("a job=x", xor(&[1000])));
     let server = TestServer::start(TYPE, vec![sent]).await;
     let fetched = server.samples(&[Matcher::equal("job", "x")]).await.unwrap();

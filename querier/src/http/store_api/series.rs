@@ -11,6 +11,7 @@ use promql::usage::LabelUse;
 use prost::Message;
 use proto::thanos as pb;
 use proto::thanos::series_response::Result as SeriesResult;
+use sources::ONLY_ARCHIVE_WARNING;
 
 use super::chunks::ChunkLayout;
 use super::request::{LabelView, StoreRead};
@@ -20,7 +21,6 @@ use crate::engine::read::with_rollups::{StoredPage, StoredSeries};
 use crate::http::QueryApi;
 use crate::query::limiter::QueryLimiter;
 use crate::query::waiting::selector_bytes;
-use crate::storage::archive::is_archive_end_warning;
 use crate::usage::ReaderKind;
 
 /// A message ends after so many bytes of chunks. gRPC clients accept four times as much by default.
@@ -88,7 +88,7 @@ pub(super) async fn stream(
 /// Callers may fail on any warning, and expect a store of the archive to lack recent samples.
 fn take_warnings(limiter: &QueryLimiter) -> Vec<String> {
     let mut warnings = limiter.take_warnings();
-    warnings.retain(|warning| !is_archive_end_warning(warning));
+    warnings.retain(|warning| !warning.starts_with(ONLY_ARCHIVE_WARNING));
     warnings
 }
 

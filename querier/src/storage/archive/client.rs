@@ -38,7 +38,6 @@ use crate::query::failure::cut_off;
 use crate::query::lists::sort_distinct;
 use crate::storage::selection::StoredSelection;
 
-pub(crate) use archive_only::is_archive_end_warning;
 pub(crate) use deletes::DeleteCounts;
 pub(crate) use resume::{ArchiveBasis, ClusterVersion, ResumableAnswer};
 

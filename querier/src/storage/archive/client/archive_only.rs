@@ -7,6 +7,7 @@ use cluster::client::{FragmentStream, SourceId};
 use model::{Day, Failure, TimestampMs};
 use promql::annotation::{Annotation, Level};
 use promql::fragment::Fragment;
+use sources::ONLY_ARCHIVE_WARNING;
 
 use super::super::read_basis::annotated;
 use super::{ArchiveClient, PartitionAnswers, without_names};
@@ -47,13 +48,6 @@ impl ArchiveClient {
     }
 }
 
-const ONLY_ARCHIVE: &str = "this querier reads only the archive";
-
-/// Whether `warning` only says where the archive ends.
-pub(crate) fn is_archive_end_warning(warning: &str) -> bool {
-    warning.starts_with(ONLY_ARCHIVE)
-}
-
 fn end_warning(shipped: Day, end_ms: TimestampMs) -> Option<String> {
     if end_ms < after(shipped) {
         return None;
@@ -63,7 +57,7 @@ fn end_warning(shipped: Day, end_ms: TimestampMs) -> Option<String> {
         day => format!("ends with {day} (UTC)"),
     };
     Some(format!(
-        "{ONLY_ARCHIVE}, which {extent}; newer samples are missing unless they were imported or restored"
+        "{ONLY_ARCHIVE_WARNING}, which {extent}; newer samples are missing unless they were imported or restored"
     ))
 }
 
