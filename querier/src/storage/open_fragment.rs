@@ -2,6 +2,7 @@
 //!
 //! Binding needs the series of all sources, so tiles that arrive before the last roster are queued.
 
+mod late_partitions;
 pub(crate) mod unordered;
 
 use std::collections::VecDeque;
@@ -12,7 +13,7 @@ use arrow_array::RecordBatch;
 use cluster::FragmentMessage;
 use cluster::client::{FragmentStream, SourceId, StoreReads};
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder};
-use futures::stream::StreamExt;
+use futures::stream::{self, StreamExt};
 use model::failure::FailureCause;
 use model::{Failure, FailureKind, TenantId};
 use promql::fragment::Fragment;
@@ -106,6 +107,8 @@ impl OpenFragment {
         while open.sources.is_empty() || open.sources.iter().any(|source| source.roster.is_none()) {
             open.receive().await?;
         }
+        let rest = std::mem::replace(&mut open.stream, stream::empty().boxed());
+        open.stream = late_partitions::without_empty_answers(rest);
         Ok(open)
     }
 
