@@ -238,17 +238,18 @@ impl MergeRound<'_> {
             let tenant = change.condition.key.split('/').nth(1).unwrap_or_default();
             by_tenant.entry(tenant.to_owned()).or_default().push(change);
         }
+        let mut is_done = true;
         for (tenant, changes) in by_tenant {
             match self.write(changes, None).await {
-                Ok(true) => {}
+                Ok(is_written) => is_done &= is_written,
                 Err(error) if !error.is_retryable() => warn!(
                     tenant,
                     %error, "failed to recover alerts; those that have ended may not be resolved"
                 ),
-                unfinished => return unfinished,
+                Err(error) => return Err(error),
             }
         }
-        Ok(true)
+        Ok(is_done)
     }
 }
 

@@ -15,7 +15,9 @@ pub(super) fn without_empty_answers(messages: FragmentStream) -> FragmentStream 
     let mut empty = BTreeSet::<SourceId>::new();
     Box::pin(messages.try_filter(move |message| {
         ready(match message {
-            FragmentMessage::Roster { source, roster, .. } if roster.is_empty() => {
+            FragmentMessage::Roster { source, roster, .. }
+                if roster.is_empty() && source.partition().is_some() =>
+            {
                 empty.insert(*source);
                 false
             }
