@@ -176,7 +176,7 @@ fn rejection(response: &ApiResponse, route: &str, is_change: bool) -> String {
     let reason = match response.status {
         // With 403, the message has its own remedy.
         StatusCode::INTERNAL_SERVER_ERROR if response.has_cause(FailureCause::AdminDisabled) => {
-            "the admin API is off; restart the node with --web.enable-admin-api, or name a querier that has it with --url"
+            "the admin API is off; --url must be a querier that was started with --web.enable-admin-api"
         }
         _ if response.has_cause(FailureCause::InvalidTenant) => {
             return format!(
