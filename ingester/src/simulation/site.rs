@@ -333,6 +333,11 @@ impl Site {
         }
     }
 
+    /// Whether the process has started far enough to take orders.
+    pub(super) fn listens(&self) -> bool {
+        self.orders.lock().as_ref().is_some_and(|orders| !orders.is_closed())
+    }
+
     /// Tells the process what a person wants. `false` when nobody hears it.
     pub(super) fn tell(&self, order: Order) -> bool {
         self.orders.lock().as_ref().is_some_and(|orders| orders.try_send(order).is_ok())

@@ -70,6 +70,7 @@ impl KeySplit {
 impl World<'_> {
     /// Enables key ranges as in an upgraded cluster.
     pub(super) fn enable_scaling(&mut self) -> Result<(), String> {
+        self.until("listen", |world| world.sites.iter().any(|site| site.listens()))?;
         self.tell(Some(AdminCommand::Enable(ClusterFeature::Scaling)));
         self.until("enable scaling", |world| world.table().scales())
     }
