@@ -31,7 +31,7 @@ use bucket::Bucket;
 use dataset::{Dataset, Scenario};
 use measurement::Measurement;
 use queries::DashboardQueries;
-use rows::Row;
+use rows::{Row, Subject};
 
 /// `VictoriaMetrics` measures retention by the clock, and on few cores it queues some of eight queries.
 const PEER_FLAGS: [&str; 3] =
@@ -51,7 +51,7 @@ pub struct HistoryArgs {
     /// Data sets to measure.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "month,year,churn,wide")]
     scenarios: Vec<Scenario>,
-    /// Only the rows whose ids begin with one of these, such as one-30d, all, variables or cold.
+    /// Only the rows whose ids begin with one of these, such as one-30d, another, all, variables or cold.
     #[arg(long, value_delimiter = ',')]
     rows: Vec<String>,
     /// How often each row is measured on each server. The table has the median.
@@ -140,7 +140,7 @@ impl HistoryArgs {
         let mut host_month_ms = None;
         for row in rows::of(scenario).into_iter().filter(|row| self.selects(*row)) {
             report.tell(&format!("measuring {}", row.id()))?;
-            if let Err(error) = measurement.add_row(row, &queries.of(row)) {
+            if let Err(error) = measurement.add_row(row, &queries) {
                 failures.push(format!("{} {}: {error:#}", dataset.name(), row.id()));
             } else if row.id() == Row::HOST_MONTH.id() {
                 host_month_ms = measurement.varve_ms(row);
@@ -153,6 +153,9 @@ impl HistoryArgs {
     }
 
     fn selects(&self, row: Row) -> bool {
+        if row.subject == Subject::Another && self.hosts == Some(1) {
+            return false;
+        }
         self.rows.is_empty() || self.rows.iter().any(|prefix| row.id().starts_with(prefix))
     }
 }

@@ -19,6 +19,7 @@
 //!  scrape: the same targets for a node and a Prometheus, and then for three nodes that share them
 //!  cluster: how costs grow with the number of nodes; the maximum rate of three, their restart, and the move of a partition
 //!  growth: how costs grow with series, churn and partitions
+//!  large: one node with millions of series, rules and churn, beside VictoriaMetrics
 //!  peers: the same load, targets and queries for Varve, Prometheus and VictoriaMetrics in one run
 //!  runner: loads a data set into several servers and times queries, for the next three
 //!  history: a dashboard of hosts over a week, a month and a year, from a bucket, beside VictoriaMetrics
@@ -54,6 +55,7 @@ pub mod http;
 pub mod identity;
 pub mod kill;
 pub mod kubernetes;
+pub mod large;
 pub mod ledger;
 pub mod memory;
 pub mod native;

@@ -22,6 +22,7 @@ use loadtest::history::HistoryArgs;
 use loadtest::identity::Cadence;
 use loadtest::kill::KillArgs;
 use loadtest::kubernetes::KubernetesArgs;
+use loadtest::large::LargeArgs;
 use loadtest::ledger::LoadPlan;
 use loadtest::memory::MemoryArgs;
 use loadtest::old_graphs::OldGraphsArgs;
@@ -84,6 +85,8 @@ enum Command {
     AlertsBench(AlertsArgs),
     /// Measure how costs grow with series, churn and partitions.
     Growth(GrowthArgs),
+    /// Measure one node with millions of series, compared with VictoriaMetrics.
+    Large(LargeArgs),
     /// Run the same load and queries against Varve, Prometheus and VictoriaMetrics.
     Peers(PeersArgs),
     /// Measure queries over hours, days and a week, compared with VictoriaMetrics.
@@ -200,6 +203,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Cluster(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::AlertsBench(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Growth(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Large(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Peers(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Global(args) => args.run(&mut out).map(verdict),
         Command::GlobalBench(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use testkit::clock::{Stopwatch, pause};
 use testkit::ports::free_socket_address;
 use testkit::process::{self, Process};
@@ -21,7 +21,7 @@ const INSTALLATION: &str = "the peers are Debian packages: apt-get install prome
 const SAMPLES_MAX: u64 = 2_000_000_000;
 
 /// Whose server it is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 pub enum Product {
     /// Debian's Prometheus, as a remote-write receiver.
     Prometheus,

@@ -44,6 +44,8 @@ pub fn compress(raw: &[u8], fixed: &[Range<usize>]) -> Block {
     }
     encoder.compress_stretch(from..raw.len());
     encoder.put_literal(raw.len());
+    // A sender keeps the blocks of all its series.
+    encoder.block.bytes.shrink_to_fit();
     encoder.block
 }
 

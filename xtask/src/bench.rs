@@ -31,6 +31,8 @@ pub(crate) enum Bench {
     Alerts(Forwarded),
     /// The costs of one node as series, partitions and churn grow.
     Growth(Forwarded),
+    /// One node with millions of series: writes, a restart and large queries.
+    Large(Forwarded),
     /// Instruction counts of the hot loops, under valgrind.
     Instructions,
 }
@@ -49,6 +51,7 @@ impl Bench {
             Self::Global(args) => (comparison("global-bench").needs(PEERS), args),
             Self::Alerts(args) => (shipped("alerts-bench", &[VARVE]), args),
             Self::Growth(args) => (shipped("growth", &[VARVE]), args),
+            Self::Large(args) => (comparison("large"), args),
             Self::Instructions => return instructions::count(cargo),
         };
         loadtest.run(cargo, args)

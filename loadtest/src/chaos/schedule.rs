@@ -157,6 +157,10 @@ impl Schedule<'_> {
         let mut nodes =
             Nodes::prepare(varve, folder, &wires.listen, &wires.known, &flags, Some(&clocks))?;
         nodes.set_variables(&splits::variables(SPLIT_SERIES_MIN));
+        if !self.seed.is_multiple_of(3) {
+            // Otherwise a node that returns always catches up from the log.
+            nodes.set_variables(&[("VARVE_TEST_LOG_KEPT_MS", "0".to_owned())]);
+        }
         nodes.start_those_that_are_down()?;
         nodes.await_whole().context("form a cluster")?;
         Ok(nodes)

@@ -9,9 +9,10 @@ use anyhow::{Context, ensure};
 
 use super::bucket::Bucket;
 use super::latency::LATENCY;
+use super::queries::DashboardQueries;
 use super::rows::{Row, Subject};
 use crate::runner::contender::Contender;
-use crate::runner::query::QuerySet;
+use crate::runner::query::Query;
 use crate::runner::rounds::Rounds;
 use crate::runner::table::{Better, Table};
 use crate::runner::totals::{self, Timing};
@@ -53,7 +54,12 @@ impl<'a> Measurement<'a> {
     }
 
     /// Fails if the row has no figures, or lacks a query through Varve's fault.
-    pub(super) fn add_row(&mut self, row: Row, set: &QuerySet) -> anyhow::Result<()> {
+    pub(super) fn add_row(
+        &mut self,
+        row: Row,
+        dashboard: &DashboardQueries<'_>,
+    ) -> anyhow::Result<()> {
+        let set = &dashboard.of(row);
         // A dashboard need not have variables.
         if set.queries.is_empty() {
             return Ok(());
@@ -67,7 +73,12 @@ impl<'a> Measurement<'a> {
         for contender in contenders {
             self.table.add(&name, Better::Neither, contender.product, Some(counted.len() as f64));
         }
-        let costs = self.time(row, &counted);
+        let mut earlier_view = Vec::new();
+        if row.subject == Subject::Another {
+            let panels = dashboard.of(Row { subject: Subject::One, ..row }).queries.into_iter();
+            earlier_view.extend(panels.zip(&checks).filter(|it| it.1.has_result()).map(|it| it.0));
+        }
+        let costs = self.time(row, &earlier_view, &counted);
         self.checks.extend(checks);
         let time = time_name(row);
         let cpu = format!("{}: CPU, ms", set.name);
@@ -85,9 +96,14 @@ impl<'a> Measurement<'a> {
         Ok(())
     }
 
-    fn time(&mut self, row: Row, counted: &[&Timing]) -> anyhow::Result<Vec<Cost>> {
+    fn time(
+        &mut self,
+        row: Row,
+        earlier_view: &[Query],
+        counted: &[&Timing],
+    ) -> anyhow::Result<Vec<Cost>> {
         ensure!(!counted.is_empty(), "no query has a result on all servers");
-        let is_cold = row.subject == Subject::Cold;
+        let is_cold = matches!(row.subject, Subject::Another | Subject::Cold);
         let rounds = Rounds {
             count: self.rounds,
             repetitions: 1,
@@ -98,18 +114,34 @@ impl<'a> Measurement<'a> {
         let mut costs = Vec::new();
         for _ in 0..rounds.count {
             for index in 0..self.contenders.len() {
+                if is_cold {
+                    self.restart(rounds, index, earlier_view)?;
+                }
                 costs.push(self.round(rounds, index, counted)?);
             }
         }
         Ok(costs)
     }
 
-    fn round(&mut self, rounds: Rounds, index: usize, counted: &[&Timing]) -> anyhow::Result<Cost> {
+    /// Leaves a server with the caches of an `earlier_view`. Without one, the page cache is emptied too.
+    fn restart(
+        &mut self,
+        rounds: Rounds,
+        index: usize,
+        earlier_view: &[Query],
+    ) -> anyhow::Result<()> {
         let contender = &mut self.contenders[index];
-        if rounds.is_cold {
-            self.peak_bytes[index] = self.peak_bytes[index].max(contender.peak_bytes()?);
-            contender.restart_cold()?;
+        self.peak_bytes[index] = self.peak_bytes[index].max(contender.peak_bytes()?);
+        if earlier_view.is_empty() {
+            return contender.restart_cold();
         }
+        contender.restart_without_caches()?;
+        rounds.once(contender, earlier_view)?;
+        contender.await_idle()
+    }
+
+    fn round(&self, rounds: Rounds, index: usize, counted: &[&Timing]) -> anyhow::Result<Cost> {
+        let contender = &self.contenders[index];
         let product = contender.product;
         let queries: Vec<_> = counted.iter().map(|check| check.query.clone()).collect();
         let bucket = Bucket::of(self.buckets, product);

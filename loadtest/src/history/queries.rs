@@ -68,7 +68,7 @@ impl<'a> DashboardQueries<'a> {
 
     pub(super) fn of(&self, row: Row) -> QuerySet {
         let queries = match row.subject {
-            Subject::One | Subject::All | Subject::Cold => {
+            Subject::One | Subject::All | Subject::Another | Subject::Cold => {
                 self.dashboard.panels.iter().map(|panel| self.panel(panel, row)).collect()
             }
             Subject::Variables => self.variables(row),
@@ -148,7 +148,7 @@ fn duration_s(text: &str) -> Option<u32> {
 
 /// Rewrites each matcher that compares a label of the host with a variable.
 fn select_hosts(text: &str, subject: Subject) -> String {
-    let host = host_name(0);
+    let host = host_name(u32::from(subject == Subject::Another));
     let mut text = text.to_owned();
     for (label, port) in [("instance", ":9100"), ("nodename", "")] {
         let mut from = 0;
@@ -211,6 +211,10 @@ mod tests {
         assert_eq!(
             requests(Subject::All)[0],
             "sum(rate(x{instance=~\".+\",job='node'}[3660s])\n) 0 2592000 3600"
+        );
+        assert_eq!(
+            requests(Subject::Another)[0],
+            r#"rate(x{instance="host-000001:9100",job='node'}[3660s]) 0 2592000 3600"#
         );
         assert_eq!(requests(Subject::Variables), ["up 60 2592060"]);
     }

@@ -15,6 +15,8 @@ pub(super) enum Subject {
     Variables,
     /// All metric names, as a query editor lists them.
     Names,
+    /// The first view of another host, after that of [`Self::One`] has read the same files.
+    Another,
     /// The panels of one host, after a start with empty caches.
     Cold,
 }
@@ -49,9 +51,9 @@ const fn row(subject: Subject, days: u32, target: Option<f64>) -> Row {
     Row { subject, days, target, cpu_target: None }
 }
 
-/// Cold rows are last, because they empty the caches.
+/// The rows that restart the servers are last, because they empty the caches.
 pub(super) fn of(scenario: Scenario) -> Vec<Row> {
-    use Subject::{All, Cold, Names, One, Variables};
+    use Subject::{All, Another, Cold, Names, One, Variables};
     match scenario {
         Scenario::Month => vec![
             Row { cpu_target: Some(1.0), ..row(One, 7, Some(1.0)) },
@@ -60,6 +62,8 @@ pub(super) fn of(scenario: Scenario) -> Vec<Row> {
             row(All, 30, Some(0.5)),
             row(Variables, 30, Some(1.5)),
             row(Names, 30, None),
+            row(Another, 7, Some(1.0)),
+            row(Another, 30, Some(1.0)),
             row(Cold, 7, None),
             row(Cold, 30, Some(3.0)),
         ],
@@ -76,7 +80,7 @@ pub(super) fn of(scenario: Scenario) -> Vec<Row> {
             row(Cold, 30, None),
         ],
         Scenario::Wide => vec![row(One, 7, None), Row::HOST_MONTH, row(Variables, 30, None)],
-        Scenario::Smoke => [One, All, Variables, Cold].map(|it| row(it, 7, None)).to_vec(),
+        Scenario::Smoke => [One, All, Variables, Another, Cold].map(|it| row(it, 7, None)).to_vec(),
     }
 }
 

@@ -11,7 +11,7 @@ use crate::counters::Counters;
 use crate::overview::Overview;
 use crate::year::load::HOUR_MS;
 
-/// Varve writes a checkpoint within a minute of a sample. Block compaction and log truncation follow it.
+/// Varve writes a checkpoint within a minute of the last sample. Block compaction and log truncation follow it.
 pub(crate) const CHECKPOINT_WAIT: Duration = Duration::from_secs(65);
 /// A day has left the node so long after its end: `--archive.late`, one window, and the merge of the next day. Beside a local
 /// archive it can leave sooner, but not in 0.3.0, which `--before` may run. The wait for idle servers covers that.

@@ -47,7 +47,7 @@ pub(crate) struct Contender {
     client: QueryClient,
     folder: PathBuf,
     cost: LoadCost,
-    /// The peak memory of the processes that [`Self::restart_cold`] has stopped.
+    /// The peak memory of the processes that [`Self::restart_single`] has stopped.
     earlier_peak_bytes: u64,
     /// The CPU time before the first write and the time since the last, unless an earlier run has loaded it.
     written: Option<(f64, Stopwatch)>,
@@ -187,6 +187,19 @@ impl Contender {
 
     /// Restarts a single server with none of its files in the page cache, and without its disk cache of a bucket.
     pub(crate) fn restart_cold(&mut self) -> anyhow::Result<()> {
+        self.restart_single(evict)
+    }
+
+    /// Restarts a single server without its disk cache of a bucket. Its other files stay in the page cache.
+    pub(crate) fn restart_without_caches(&mut self) -> anyhow::Result<()> {
+        self.restart_single(|_| Ok(()))
+    }
+
+    /// Calls `while_stopped` with the server's directory.
+    fn restart_single(
+        &mut self,
+        while_stopped: fn(&Path) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         self.earlier_peak_bytes = self.earlier_peak_bytes.max(self.peak_bytes()?);
         let Deployment::Single(server) = &mut self.deployment else {
             bail!("cold queries need a single server, and {} is a cluster", self.product)
@@ -196,7 +209,7 @@ impl Contender {
         if cache.exists() {
             fs::remove_dir_all(cache)?;
         }
-        evict(&self.folder)?;
+        while_stopped(&self.folder)?;
         self.client = QueryClient::new(&server.url);
         launch(server)
     }
