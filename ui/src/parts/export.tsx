@@ -1,6 +1,6 @@
 // Buttons that take something out of a page: into the clipboard, or into a file.
 
-import { useEffect, useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { tenant } from "../api/session";
 import { type Cell, formatCsv } from "../text/csv";
 
@@ -8,16 +8,15 @@ const COPIED_SHOWN_MS = 2000;
 
 export function CopyButton({ label, text }: { label: string; text: () => string }) {
   const [outcome, setOutcome] = useState("");
-  useEffect(() => {
-    const timer = setTimeout(() => setOutcome(""), COPIED_SHOWN_MS);
-    return () => clearTimeout(timer);
-  }, [outcome]);
+  const timer = useRef<number | undefined>(undefined);
+  const copyAndConfirm = async () => {
+    setOutcome((await copy(text())) ? "Copied" : "Not copied");
+    // An effect would cancel the earlier timer only after the next paint, so that timer could erase this outcome.
+    clearTimeout(timer.current);
+    timer.current = window.setTimeout(() => setOutcome(""), COPIED_SHOWN_MS);
+  };
   return (
-    <button
-      class="quiet"
-      aria-live="polite"
-      onClick={async () => setOutcome((await copy(text())) ? "Copied" : "Not copied")}
-    >
+    <button class="quiet" aria-live="polite" onClick={copyAndConfirm}>
       {outcome || label}
     </button>
   );

@@ -7,6 +7,7 @@ import {
   assertAccessible,
   button,
   card,
+  copyWith,
   formsTo,
   hasDrawn,
   hasLoaded,
@@ -83,9 +84,7 @@ visit(
     await hasDrawn(page);
     const legend = await page.locator(".legend button").allTextContents();
     assert.equal(legend.length, Math.min(result.length, 100));
-    await button(page, "Copy link").click();
-    await shows(page, "Copied");
-    const link = await page.evaluate(() => navigator.clipboard.readText());
+    const link = await copyWith(button(page, "Copy link"));
     assert.equal(new URL(link).searchParams.get("g0.expr"), expr);
 
     const other = await page.context().newPage();

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { before } from "node:test";
-import { assertAccessible, button, card, haveTexts, queryPath, shows, visit } from "../rig/browser";
+import { assertAccessible, button, card, copyWith, haveTexts, queryPath, shows, visit } from "../rig/browser";
 import { panel } from "../rig/dashboards";
 import { eventually } from "../rig/eventually";
 import { remoteWrite } from "../rig/remote_write";
@@ -47,9 +47,7 @@ visit(
     await choose("a");
     await haveTexts(page.locator("td"), ["owned", "1"]);
     await assertAccessible(page);
-    await button(page, "Copy link").click();
-    await shows(page, "Copied");
-    const link = await page.evaluate(() => navigator.clipboard.readText());
+    const link = await copyWith(button(page, "Copy link"));
     await choose("b");
     await haveTexts(page.locator("td"), ["owned", "2"]);
     await page.goto(link);

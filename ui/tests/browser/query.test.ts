@@ -6,6 +6,7 @@ import {
   assertAccessible,
   button,
   card,
+  copyWith,
   downloadCsv,
   hasDrawn,
   haveTexts,
@@ -34,6 +35,28 @@ visit("an empty node shows how to send samples, until the first one comes", {}, 
   await remoteWrite(node, [{ labels: { __name__: "temperature" }, value: 21 }]);
   await page.getByText("No samples received yet").waitFor({ state: "detached" });
 });
+
+visit(
+  "a copy button confirms each click for two seconds",
+  { permissions: ["clipboard-read", "clipboard-write"] },
+  async (page) => {
+    await page.clock.install({ time: 0 });
+    await page.clock.pauseAt(Date.now());
+    await page.goto(`${node.pages}/${queryPath("1")}`);
+    const copyButton = page.getByRole("button", { name: /^(Copy link|Copied)$/ });
+    await copyButton.waitFor();
+    await page.clock.runFor(1500);
+    // Each jump passes the end of an earlier two seconds: those since the page appeared, then since the first click.
+    for (const click of ["first", "second"]) {
+      assert.equal(await copyWith(copyButton), page.url());
+      await haveTexts(copyButton, ["Copied"]);
+      await page.clock.fastForward(1500);
+      assert.equal(await copyButton.textContent(), "Copied", `the ${click} click is no longer confirmed`);
+    }
+    await page.clock.runFor(500);
+    await haveTexts(copyButton, ["Copy link"]);
+  },
+);
 
 visit("keys alone complete, run, change the tab, bring back a query and change the page", {}, async (page) => {
   await remoteWrite(node, [{ labels: { __name__: "keyboard_presses" }, value: 4 }]);

@@ -146,6 +146,16 @@ export async function downloadCsv(page: Page, within: Page | Locator = page): Pr
   return readFileSync(await download.path(), "utf8");
 }
 
+/** Clicks a button, and returns what it copies. "Copied" is no signal: a busy machine can miss its two seconds. */
+export async function copyWith(copyButton: Locator): Promise<string> {
+  const page = copyButton.page();
+  await page.evaluate(() => navigator.clipboard.writeText(""));
+  await copyButton.click();
+  return eventually(
+    async () => (await page.evaluate(() => navigator.clipboard.readText())) || assert.fail("nothing was copied"),
+  );
+}
+
 /** The forms of the requests to a route, as they are sent. */
 export function formsTo(page: Page, route: string): Record<string, string>[] {
   const forms: Record<string, string>[] = [];
