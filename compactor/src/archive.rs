@@ -10,10 +10,9 @@ use archive::inbox::Inbox;
 use archive::merges::Merges;
 use archive::store::ArchiveStore;
 use archive::tables::SampleTables;
-use chassis::memory::ProcessMemory;
 use model::{Clock, Failure, FailureKind};
 
-use crate::turns::Turns;
+use crate::workers::Workers;
 
 /// An archive, opened for merging. Clones are the same.
 #[derive(Debug, Clone)]
@@ -27,8 +26,7 @@ pub(crate) struct Archive {
     pub(crate) gaps: ArchiveGaps,
     pub(crate) claims: Claims,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Each rewrite of files may take hundreds of megabytes, so they take turns.
-    pub(crate) turns: Turns,
+    pub(crate) workers: Workers,
 }
 
 impl Archive {
@@ -43,13 +41,13 @@ impl Archive {
             claims: Claims::new(store.clone()),
             store,
             clock,
-            turns: Turns::within(ProcessMemory::default()),
+            workers: Workers::default(),
         }
     }
 
-    /// The same for a process with a memory limit.
-    pub(crate) fn within(self, memory: ProcessMemory) -> Self {
-        Self { turns: Turns::within(memory), ..self }
+    /// Makes the archive's rewrites use the threads and the memory limit of `workers`.
+    pub(crate) fn with_workers(self, workers: Workers) -> Self {
+        Self { workers, ..self }
     }
 
     /// Fails with a conflict if another compactor has ended this merge.

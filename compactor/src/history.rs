@@ -23,7 +23,7 @@ const REMEMBERED: u64 = 2_000;
 type ShippedSpan = (PartitionLog, Day, ClosedSpan);
 
 /// The finished merges.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct History {
     newest: Option<FinishedMerge>,
     /// What they have taken, and which one it was. The same samples may come in several objects.

@@ -98,10 +98,8 @@ impl ImportQueue<'_> {
         claim: Claim,
     ) -> Result<Option<FinishedMerge>, Failure> {
         let mut newest_ms = None;
-        self.resources.progress.begin(plan.number, plan.day, &plan.input.tenant);
         let merged = self.merge_piece(plan, claim.failures, &mut newest_ms);
         let merged = claim.hold(Box::pin(merged)).await;
-        self.resources.progress.end();
         let finished = match merged {
             Err(failure) if failure.is_retryable() => Err(failure),
             Err(failure)
@@ -124,6 +122,7 @@ impl ImportQueue<'_> {
         newest_ms: &mut Option<TimestampMs>,
     ) -> Result<ImportCounts, Failure> {
         let Self { resources, history } = self;
+        let progress = resources.progress.begin(plan.number, plan.day, &plan.input.tenant);
         let name = PieceName::parse(plan.input.tenant.clone(), plan.day, &plan.input.id);
         let name = name.ok_or_else(|| invalid("its id cannot be parsed"))?;
         let manifest = resources.archive.imports.manifest(&name).await;
@@ -138,8 +137,8 @@ impl ImportQueue<'_> {
             Some(stored) => stored.for_deleting(&resources.archive.store).await?.1.retention,
             None => resources.retention.clone(),
         };
-        let _turn = resources.archive.turns.take().await;
-        let piece = PieceMerge::open(resources, history, name, manifest, retention);
+        let _turn = resources.archive.workers.turns.take().await;
+        let piece = PieceMerge::open(resources, history, name, manifest, retention, progress);
         Box::pin(Box::pin(piece).await?.run(resources)).await
     }
 

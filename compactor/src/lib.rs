@@ -29,7 +29,8 @@
 //!
 //! # Limits
 //! Each thread takes less than 1 GB, whatever the size of the day: series are merged one after the other, from at most
-//! 160 shipments at a time. Further threads start only in half of the cores and of the free memory. Whatever else rewrites files waits for its turn.
+//! 160 shipments at a time. Tenants, their ranges, and whatever else rewrites files wait for a thread in one queue
+//! (`turns`). Together the threads use at most half of the cores and of the free memory, but one thread always runs.
 
 mod archive;
 mod backlog;

@@ -4,12 +4,13 @@
 //! to be right at one moment in two places: what a tenant has got is said by its tables, and how the merge has ended by
 //! whoever was first to say so.
 
+mod parts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use archive::Path;
-use archive::claims::Claimed;
 use archive::hand_over::{
     ArchiveStep, DayStep, FinishedMerge, MERGE_TRIES_MAX, MergePart, set_aside_after,
 };
@@ -19,14 +20,14 @@ use chassis::jitter;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::deletes::DeleteList;
-use model::{Failure, FailureKind, TenantId, Tier};
-use tracing::{debug, error, info, warn};
-use uuid::Uuid;
+use model::{Day, Failure, FailureKind, TenantId, Tier};
+use tracing::{error, info, warn};
 
 use crate::backlog::days_in;
 use crate::error::MergeError;
 use crate::history::History;
 use crate::part::Part;
+use crate::progress::PartProgress;
 use crate::resources::MergeResources;
 use crate::restore::Inherited;
 
@@ -45,21 +46,56 @@ pub(crate) struct Merger<'a> {
     pub(crate) resources: &'a MergeResources,
 }
 
-/// A merge that is under way.
-struct OpenMerge<'a> {
-    plan: &'a DayPlan,
-    history: &'a History,
-    /// What it takes, in the order in which values count.
+/// The inputs of a merge, which the threads of its parts share.
+struct MergeInputs {
+    plan: DayPlan,
+    history: History,
+    /// The objects that it takes, in the order in which values count.
     objects: Vec<ShipmentObject>,
     /// The deletes as of the last purge. All compactors filter the inputs by the same list.
     deletes: Arc<DeleteList>,
-    /// Which objects have series of a tenant.
-    inputs: BTreeMap<TenantId, Vec<usize>>,
+    /// Each tenant of the merge, with the objects that have its series.
+    tenants: BTreeMap<TenantId, Vec<usize>>,
+}
+
+/// A merge that is under way.
+struct OpenMerge {
+    inputs: Arc<MergeInputs>,
     parts: BTreeMap<TenantId, MergePart>,
     /// Nothing is left to try, and yet the merge cannot end.
     is_stuck: bool,
     /// The keys of the offers whose ranges this compactor has visited.
     assisted: BTreeSet<String>,
+}
+
+impl MergeInputs {
+    /// A tenant's part, whose progress is not shown.
+    fn part<'a>(&'a self, resources: &'a MergeResources, tenant: &'a TenantId) -> Part<'a> {
+        Part {
+            resources,
+            plan: &self.plan,
+            tenant,
+            history: &self.history,
+            deletes: &self.deletes,
+            objects: &self.objects,
+            inputs: self.tenants.get(tenant).map(Vec::as_slice).unwrap_or_default(),
+            progress: PartProgress::default(),
+        }
+    }
+}
+
+impl OpenMerge {
+    fn new(inputs: MergeInputs) -> Self {
+        let untried = MergePart { is_committed: false, tries: 0 };
+        let parts = inputs.tenants.keys().map(|tenant| (tenant.clone(), untried)).collect();
+        Self { inputs: Arc::new(inputs), parts, is_stuck: false, assisted: BTreeSet::new() }
+    }
+
+    /// The tenants whose parts are not committed.
+    fn open_tenants(&self) -> Vec<TenantId> {
+        let open = self.parts.iter().filter(|(_, part)| !part.is_committed);
+        open.map(|(tenant, _)| tenant.clone()).collect()
+    }
 }
 
 impl Merger<'_> {
@@ -82,78 +118,81 @@ impl Merger<'_> {
             Some(step) => self.resources.archive.deletes.list(step.list).await?,
             None => Arc::default(),
         };
-        let mut merge = OpenMerge {
-            deletes,
-            plan,
-            history,
-            objects: found,
-            inputs: BTreeMap::new(),
-            parts: BTreeMap::new(),
-            is_stuck: false,
-            assisted: BTreeSet::new(),
-        };
-        if merge.objects.len() < plan.inputs.len() + plan.recovered.len() {
+        if found.len() < plan.inputs.len() + plan.recovered.len() {
             // Somebody has put one aside, and got no further; or all is over, and the inbox was cleaned.
             return match self.ended(plan).await? {
                 Some(finished) => Ok(finished),
-                None => self.give_up(&merge).await,
+                None => self.give_up(plan, history).await,
             };
         }
-        match self.make(&mut merge).await {
+        let inputs = MergeInputs {
+            plan: plan.clone(),
+            history: history.clone(),
+            objects: found.clone(),
+            deletes,
+            tenants: BTreeMap::new(),
+        };
+        match self.make(inputs).await {
             Ok(finished) => Ok(finished),
             Err(MergeError::Other(failure)) => Err(failure),
             Err(MergeError::Input(at, failure)) => {
-                match &merge.objects[at] {
+                match &found[at] {
                     object if inherited.is_only_source(object) => {
                         inherited.put_aside(object, &failure).await?;
                     }
                     object => self.put_aside(object, &failure).await?,
                 }
-                self.give_up(&merge).await
+                self.give_up(plan, history).await
             }
         }
     }
 
-    async fn make(&self, merge: &mut OpenMerge<'_>) -> Result<FinishedMerge, MergeError> {
-        self.look(merge).await?;
+    async fn make(&self, mut inputs: MergeInputs) -> Result<FinishedMerge, MergeError> {
+        let day = inputs.plan.day;
+        inputs.tenants = if inputs.objects.is_empty() {
+            self.tenants_with_day(day).await?.into_iter().map(|it| (it, Vec::new())).collect()
+        } else {
+            self.tenants_in(&inputs.objects).await?
+        };
+        let mut merge = OpenMerge::new(inputs);
+        let inputs = Arc::clone(&merge.inputs);
+        let MergeInputs { plan, history, objects, .. } = &*inputs;
         loop {
-            self.make_parts(merge).await?;
-            let (before, day) = (merge.history.set_aside(), merge.plan.day);
+            self.make_parts(&mut merge).await?;
+            let before = history.set_aside();
             if let Some(mut set_aside) = set_aside_after(&before, day, &merge.parts) {
-                if merge.objects.is_empty() {
-                    // What could not be made anew is as it was.
+                if objects.is_empty() {
+                    // A day that could not be rewritten is unchanged.
                     set_aside.retain(|part| before.contains(part));
                 }
                 // What is set aside has no other copy soon, so it has to be whole.
-                for (tenant, _) in merge.parts.iter().filter(|(_, part)| !part.is_committed) {
-                    Box::pin(self.part(merge, tenant).read_whole()).await?;
+                for tenant in merge.open_tenants() {
+                    Box::pin(inputs.part(self.resources, &tenant).read_whole()).await?;
                 }
-                let inputs = merge.plan.inputs.iter();
                 let committed = merge.parts.iter().filter(|(_, part)| part.is_committed);
                 let tenants = committed.map(|(tenant, _)| tenant.clone()).collect();
-                let inherited =
-                    Inherited { archive: &self.resources.archive, history: merge.history };
+                let inherited = Inherited { archive: &self.resources.archive, history };
                 let step = DayStep {
                     day,
-                    archived: merge.plan.archived,
-                    received: inputs.map(|input| (input.log, input.span)).collect(),
+                    archived: plan.archived,
+                    received: plan.inputs.iter().map(|input| (input.log, input.span)).collect(),
                     set_aside,
-                    tables: merge.history.tables_after(&self.resources.archive, tenants).await?,
-                    recovered: merge.plan.recovered.clone(),
-                    reach_ms: inherited.reach_ms(merge.plan, &merge.objects),
-                    has_key_ranges: merge.plan.has_key_ranges(),
+                    tables: history.tables_after(&self.resources.archive, tenants).await?,
+                    recovered: plan.recovered.clone(),
+                    reach_ms: inherited.reach_ms(plan, objects),
+                    has_key_ranges: plan.has_key_ranges(),
                 };
-                return Ok(self.finish(merge, ArchiveStep::Day(step)).await?);
+                return Ok(self.finish(history, ArchiveStep::Day(step)).await?);
             }
-            if let Some(finished) = self.ended(merge.plan).await? {
+            if let Some(finished) = self.ended(plan).await? {
                 return Ok(finished);
             }
-            self.assist(merge).await;
+            self.assist(&mut merge).await;
             let is_open = |part: &MergePart| !part.is_committed && part.tries < MERGE_TRIES_MAX;
             merge.is_stuck = !merge.parts.values().any(is_open);
             if merge.is_stuck {
                 error!(
-                    merge = merge.plan.number,
+                    merge = plan.number,
                     "archiving stopped because compaction failed for too many tenant days; see the previous errors"
                 );
             }
@@ -161,141 +200,44 @@ impl Merger<'_> {
         }
     }
 
-    /// Finds out who has samples in the merge.
-    async fn look(&self, merge: &mut OpenMerge<'_>) -> Result<(), MergeError> {
-        if merge.objects.is_empty() {
-            return self.look_at_tables(merge).await;
-        }
+    /// Maps each tenant to the indexes of the `objects` that contain its samples.
+    async fn tenants_in(
+        &self,
+        objects: &[ShipmentObject],
+    ) -> Result<BTreeMap<TenantId, Vec<usize>>, MergeError> {
         let inbox = &self.resources.archive.inbox;
-        let tenants = stream::iter(merge.objects.iter().enumerate()).map(async |(at, object)| {
+        let opened = stream::iter(objects.iter().enumerate()).map(async |(at, object)| {
             let file = inbox.open(object).await.map_err(MergeError::of_input(at))?;
             Ok::<_, MergeError>((at, file.tenants().to_vec()))
         });
-        let mut tenants = tenants.buffered(OPENED_AT_ONCE);
-        while let Some((at, tenants)) = tenants.try_next().await? {
+        let mut opened = opened.buffered(OPENED_AT_ONCE);
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        while let Some((at, tenants)) = opened.try_next().await? {
             for tenant in tenants {
-                merge.parts.insert(tenant.clone(), MergePart { is_committed: false, tries: 0 });
-                merge.inputs.entry(tenant).or_default().push(at);
+                all.entry(tenant).or_default().push(at);
             }
         }
-        Ok(())
+        Ok(all)
     }
 
-    /// Without shipments the day is made anew, from the samples that it has.
-    async fn look_at_tables(&self, merge: &mut OpenMerge<'_>) -> Result<(), MergeError> {
+    /// The tenants whose tables have samples of `day`. A merge without shipments rewrites these.
+    async fn tenants_with_day(&self, day: Day) -> Result<Vec<TenantId>, MergeError> {
         let tables = &self.resources.archive.tables;
+        let mut found = Vec::new();
         for tenant in tables.tenants().await? {
             let samples =
                 [tables.tier(&tenant, Tier::Raw), tables.histogram_tier(&tenant, Tier::Raw)];
             match try_join_all(samples.iter().map(days_in)).await {
-                // What cannot be read stays as it is.
+                // A table that cannot be read stays as it is.
                 Err(failure) if !failure.is_retryable() => {}
                 days => {
-                    if days?.iter().any(|days| days.contains_key(&merge.plan.day)) {
-                        let part = MergePart { is_committed: false, tries: 0 };
-                        merge.parts.insert(tenant, part);
+                    if days?.iter().any(|days| days.contains_key(&day)) {
+                        found.push(tenant);
                     }
                 }
             }
         }
-        Ok(())
-    }
-
-    /// Makes the parts that nobody else is making.
-    async fn make_parts(&self, merge: &mut OpenMerge<'_>) -> Result<(), MergeError> {
-        let open = merge.parts.iter().filter(|(_, part)| !part.is_committed);
-        let mut open: Vec<TenantId> = open.map(|(tenant, _)| tenant.clone()).collect();
-        // Others begin elsewhere.
-        let first = Uuid::new_v4().as_u128() % open.len().max(1) as u128;
-        open.rotate_left(usize::try_from(first).unwrap_or_default());
-        for tenant in open {
-            let part = self.make_part(merge, &tenant).await;
-            self.resources.progress.end();
-            merge.parts.insert(tenant, part?);
-        }
-        Ok(())
-    }
-
-    /// Merges ranges of the parts that other compactors have claimed.
-    async fn assist(&self, merge: &mut OpenMerge<'_>) {
-        let open = merge.parts.iter().filter(|(_, part)| !part.is_committed);
-        for tenant in open.map(|(tenant, _)| tenant.clone()).collect::<Vec<_>>() {
-            let Ok(Some(offer)) = self.part(merge, &tenant).offer().await else { continue };
-            if !merge.assisted.insert(offer.key.clone()) {
-                continue;
-            }
-            let _turn = self.resources.archive.turns.take().await;
-            self.resources.progress.begin(merge.plan.number, merge.plan.day, &tenant);
-            // The tenant's claimant merges what is left, and handles its errors.
-            if let Err(error) = Box::pin(self.part(merge, &tenant).assist(offer)).await {
-                debug!(%tenant, merge = merge.plan.number, %error, "failed to compact a range");
-            }
-            self.resources.progress.end();
-        }
-    }
-
-    async fn make_part(
-        &self,
-        merge: &OpenMerge<'_>,
-        tenant: &TenantId,
-    ) -> Result<MergePart, MergeError> {
-        let (number, day) = (merge.plan.number, merge.plan.day);
-        let number_text = number.to_string();
-        let work: Path = ["merges", &number_text, tenant.as_str()].into_iter().collect();
-        let claim = match self.resources.archive.claims.take(&work).await? {
-            Claimed::Ours(claim) => claim,
-            Claimed::Others(tries) => return Ok(MergePart { is_committed: false, tries }),
-        };
-        let tries = claim.failures;
-        if tries >= MERGE_TRIES_MAX && !merge.is_stuck {
-            claim.give_back().await;
-            let is_committed = self.part(merge, tenant).is_committed().await?;
-            return Ok(MergePart { is_committed, tries });
-        }
-        self.resources.progress.begin(number, day, tenant);
-        let made = async {
-            let _turn = self.resources.archive.turns.take().await;
-            self.part(merge, tenant).merge(tries).await
-        };
-        let failure = match claim.hold(Box::pin(made)).await {
-            Ok(samples) => {
-                claim.give_back().await;
-                self.resources.metrics.samples.inc_by(samples);
-                return Ok(MergePart { is_committed: true, tries });
-            }
-            Err(MergeError::Other(failure)) if !failure.is_retryable() => failure,
-            Err(other) => {
-                claim.give_back().await;
-                return Err(other);
-            }
-        };
-        self.resources.metrics.failures.inc();
-        let tries = claim.fail().await?;
-        if tries == MERGE_TRIES_MAX {
-            let follows = match merge.objects.is_empty() {
-                true => "it is left unchanged, without rollups",
-                false => "it is quarantined, and queries of it fail",
-            };
-            error!(
-                %tenant, %day, merge = number, error = %failure,
-                "failed to merge a tenant's day into the archive: {follows}; run `varve archive retry` to retry"
-            );
-        } else {
-            debug!(%tenant, %day, merge = number, tries, error = %failure, "compaction failed");
-        }
-        Ok(MergePart { is_committed: false, tries })
-    }
-
-    fn part<'a>(&'a self, merge: &'a OpenMerge<'_>, tenant: &'a TenantId) -> Part<'a> {
-        Part {
-            resources: self.resources,
-            plan: merge.plan,
-            tenant,
-            history: merge.history,
-            deletes: &merge.deletes,
-            objects: &merge.objects,
-            inputs: merge.inputs.get(tenant).map(Vec::as_slice).unwrap_or_default(),
-        }
+        Ok(found)
     }
 
     /// How others have ended the merge.
@@ -320,17 +262,13 @@ impl Merger<'_> {
     }
 
     /// Ends the merge without receipts.
-    async fn give_up(&self, merge: &OpenMerge<'_>) -> Result<FinishedMerge, Failure> {
-        self.finish(merge, ArchiveStep::AbandonDay(merge.plan.day)).await
+    async fn give_up(&self, plan: &DayPlan, history: &History) -> Result<FinishedMerge, Failure> {
+        self.finish(history, ArchiveStep::AbandonDay(plan.day)).await
     }
 
-    async fn finish(
-        &self,
-        merge: &OpenMerge<'_>,
-        step: ArchiveStep,
-    ) -> Result<FinishedMerge, Failure> {
+    async fn finish(&self, history: &History, step: ArchiveStep) -> Result<FinishedMerge, Failure> {
         let merges = &self.resources.archive.merges;
-        let finished = merges.append(merge.history.newest(), step).await?.merge;
+        let finished = merges.append(history.newest(), step).await?.merge;
         self.resources.metrics.merges.inc();
         info!(
             merge = finished.number,

@@ -44,7 +44,12 @@ impl<T: Table<Value: Bits>> NewFiles<T> {
         let Archive { store, clock, .. } = archive;
         let (of_writer, columns) = (table.clone(), columns.clone());
         let writer = DayWriter::new(store, of_writer, partition, columns, clock.now_ms());
-        Self { table, writer, turns: archive.turns.clone(), written: SeriesDigest::default() }
+        Self {
+            table,
+            writer,
+            turns: archive.workers.turns.clone(),
+            written: SeriesDigest::default(),
+        }
     }
 
     /// Writes separate files for each of these ranges.

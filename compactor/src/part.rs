@@ -47,13 +47,14 @@ use self::tables::{DayFiles, PartTables, TableState};
 use crate::archive::Archive;
 use crate::error::MergeError;
 use crate::history::History;
+use crate::progress::PartProgress;
 use crate::resources::MergeResources;
 
 /// Shipments that are opened at a time: each waits for the store.
 const OPENED_AT_ONCE: usize = 16;
 
 /// A tenant's part of a merge.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) struct Part<'a> {
     pub(crate) resources: &'a MergeResources,
     pub(crate) plan: &'a DayPlan,
@@ -65,6 +66,7 @@ pub(crate) struct Part<'a> {
     pub(crate) objects: &'a [ShipmentObject],
     /// Which of these have series of the tenant.
     pub(crate) inputs: &'a [usize],
+    pub(crate) progress: PartProgress,
 }
 
 /// Records which days a tenant's tables have lost, given the merges `found` in them. The next commits would hide that.
@@ -100,7 +102,7 @@ impl Part<'_> {
         Box::pin(tables.split_joined(&self.resources.archive)).await?;
         let merge = self.range_merge(Some(&tables));
         let (columns, offer) = self.divide(&merge, &mut tables, failures).await?;
-        let merged = self.shared(merge, offer).merge_all(&self.resources.workers);
+        let merged = self.shared(merge, offer).merge_all(&self.resources.archive.workers);
         let (mut new, mut samples) = (DayFiles::default(), 0);
         for range in Box::pin(merged).await? {
             samples += range.samples;
@@ -127,7 +129,7 @@ impl Part<'_> {
         if merge.key(&offer) != offer.key || self.is_committed().await? {
             return Ok(());
         }
-        Box::pin(self.shared(merge, offer).assist(&self.resources.workers)).await
+        Box::pin(self.shared(merge, offer).assist(&self.resources.archive.workers)).await
     }
 
     /// Reads all that the merge has of the tenant, and writes nothing. So a part that is set aside is known to be whole.
@@ -179,7 +181,7 @@ impl Part<'_> {
         });
         RangeMerge {
             archive: self.resources.archive.clone(),
-            progress: self.resources.progress.clone(),
+            progress: self.progress.clone(),
             tenant: self.tenant.clone(),
             day: self.plan.day,
             deletes: Arc::clone(self.deletes),
@@ -191,7 +193,7 @@ impl Part<'_> {
     }
 
     fn shared(&self, merge: RangeMerge, offer: RangeOffer) -> SharedMerge {
-        self.resources.progress.set_total(offer.series);
+        self.progress.set_total(offer.series);
         let merged = self.resources.metrics.ranges.clone();
         SharedMerge { merge, offer, records: self.records(), merged }
     }

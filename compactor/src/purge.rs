@@ -213,7 +213,7 @@ impl Purges<'_> {
             return Err(Failure::new(FailureKind::Internal, "err-varve-internal", text));
         }
         let (archive, history) = (self.archive, self.history);
-        let _turn = archive.turns.take().await;
+        let _turn = archive.workers.turns.take().await;
         archive.check_is_open(history.next_number()).await?;
         let tables = TablePurge { archive, history, delete };
         match delete.state {

@@ -6,12 +6,11 @@ use crate::archive::Archive;
 use crate::metrics::CompactorMetrics;
 use crate::progress::Progress;
 use crate::retention::{Retention, StoredRetention};
-use crate::workers::Workers;
 
 /// The input of one range, in bytes: about 20 seconds of work.
 pub(crate) const RANGE_BYTES: u64 = 256 << 20;
 
-/// What every merge works with.
+/// The resources of every merge.
 #[derive(Debug, Clone)]
 pub(crate) struct MergeResources {
     pub(crate) archive: Archive,
@@ -20,7 +19,6 @@ pub(crate) struct MergeResources {
     /// Decides which series have distributions. Unless there is a `stored` one, it also decides which tiers get imports.
     pub(crate) retention: Retention,
     pub(crate) stored: Option<StoredRetention>,
-    pub(crate) workers: Workers,
     /// The input of one range of metrics.
     pub(crate) range_bytes: u64,
 }
@@ -35,7 +33,6 @@ impl MergeResources {
             progress,
             retention: Retention::default(),
             stored: None,
-            workers: Workers::default(),
             range_bytes: RANGE_BYTES,
         }
     }

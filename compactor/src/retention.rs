@@ -35,7 +35,7 @@ use model::{Day, Labels, Matcher, TenantId, Tier};
 use promql::parse::MatchError;
 
 pub use self::first::EarlierRetention;
-pub(crate) use self::inventory::Inventory;
+pub(crate) use self::inventory::{Inventory, TableFiles};
 pub use self::policy::RetentionSettings;
 use self::series::ChosenSeries;
 pub(crate) use self::series::{Distributions, intersection};

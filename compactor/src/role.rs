@@ -100,7 +100,7 @@ impl Compactor {
         work(config, None, Problems::default(), resources, &Notify::new()).await;
     }
 
-    /// What this node merges at the moment.
+    /// The longest-running part that this node merges at the moment.
     #[must_use]
     pub fn progress(&self) -> Option<MergeProgress> {
         self.progress.now()
@@ -151,14 +151,13 @@ impl Compactor {
         loop {
             let store = stores.borrow_and_update().clone();
             let archive = store.map(|store| {
-                Archive::new(store, Arc::clone(&self.context.clock))
-                    .within(self.context.memory.clone())
+                Archive::new(store, Arc::clone(&self.context.clock)).with_workers(workers.clone())
             });
             tokio::select! {
                 biased;
                 () = self.context.tasks.stopping() => {}
                 _ = stores.changed() => continue,
-                () = self.run(archive.clone(), metrics.clone(), workers.clone()) => continue,
+                () = self.run(archive.clone(), metrics.clone()) => continue,
             }
             if let Some(archive) = archive {
                 tokio::time::timeout(GIVE_BACK_TIMEOUT, archive.claims.give_back_all()).await.ok();
@@ -167,12 +166,11 @@ impl Compactor {
         }
     }
 
-    async fn run(&self, archive: Option<Archive>, metrics: CompactorMetrics, workers: Workers) {
+    async fn run(&self, archive: Option<Archive>, metrics: CompactorMetrics) {
         let Some(archive) = archive else { return std::future::pending().await };
         let problems = &self.context.problems;
         let progress = self.progress.clone();
-        let resources =
-            MergeResources { metrics, progress, workers, ..MergeResources::new(archive) };
+        let resources = MergeResources { metrics, progress, ..MergeResources::new(archive) };
         let (config, stored) = (self.config.clone(), self.stored.clone());
         work(config, stored, problems.clone(), resources, &self.queued).await;
     }

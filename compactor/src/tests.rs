@@ -1,12 +1,14 @@
 //! Real shipments of real heads, merged: what went in comes out, to the bit, whatever happens on the way.
 
 mod deletes;
+mod file_limit;
 mod first_record;
 mod fleet;
 mod imports;
 mod late;
 mod ranges;
 mod restored;
+mod tenants;
 mod tiers;
 mod years;
 
@@ -32,6 +34,7 @@ use crate::metrics::CompactorMetrics;
 use crate::resources::MergeResources;
 use crate::retention::{Config, Retention};
 use crate::upkeep::Upkeep;
+use crate::workers::Workers;
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
@@ -53,20 +56,28 @@ fn compactor(store: &TestStore) -> Looker {
     Looker::new(MergeResources::new(archive(store)))
 }
 
+/// A compactor that merges several tenants at a time.
+fn concurrent_compactor(store: &TestStore) -> Looker {
+    Looker::new(MergeResources::new(archive(store).with_workers(Workers::in_place(3))))
+}
+
 fn upkeep(config: Config, store: &TestStore) -> Upkeep {
     Upkeep::new(config, archive(store), CompactorMetrics::default())
 }
 
 /// Merges until nothing is left, and returns how all merges have ended.
 async fn merge_all(store: &TestStore) -> Vec<FinishedMerge> {
-    let mut compactor = compactor(store);
+    let mut compactor = concurrent_compactor(store);
     while compactor.look().await.unwrap() {}
     archive(store).merges.finished_after(0).await.unwrap()
 }
 
 /// All samples of a day that the archive has.
 async fn read(store: &TestStore, day: Day) -> Samples {
-    let archive = archive(store);
+    read_from(&archive(store), day).await
+}
+
+async fn read_from(archive: &Archive, day: Day) -> Samples {
     let mut samples = Samples::new();
     let mut add = |tenant: &TenantId, labels: &Labels, t: TimestampMs, text: String| {
         let before = samples.insert((tenant.clone(), labels.clone(), t), text);
@@ -224,11 +235,17 @@ async fn a_compactor_may_be_killed_at_every_step() {
     let (store, samples) = (TestStore::default(), samples());
     let mut partition = Partition::new(0, 1);
     ship(std::slice::from_mut(&mut partition), &samples, &store).await;
-    let expected = expected(&samples, DAY);
+    for start in [compactor, concurrent_compactor] {
+        Box::pin(kill_at_every_step(&store, &samples, start)).await;
+    }
+}
+
+async fn kill_at_every_step(store: &TestStore, samples: &[Sent], start: fn(&TestStore) -> Looker) {
+    let expected = expected(samples, DAY);
     for requests in 0.. {
         let store = store.copy();
         store.cut_off_after(requests);
-        let mut killed = compactor(&store);
+        let mut killed = start(&store);
         let mut looked = killed.look().await;
         while let Ok(true) = looked {
             looked = killed.look().await;
@@ -238,7 +255,7 @@ async fn a_compactor_may_be_killed_at_every_step() {
         store.advance(Duration::from_secs(61));
         merge_all(&store).await;
         assert_eq!(read(&store, DAY).await, expected, "killed after {requests} requests");
-        check_rollups(&store, &samples, DAY).await;
+        check_rollups(&store, samples, DAY).await;
         if looked.is_ok() {
             assert!(requests > 30, "a merge takes some requests");
             return;

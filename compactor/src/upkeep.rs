@@ -1,6 +1,7 @@
 //! What is done for an archive once an hour: days that have outlived their retention go, and so do files that no table names
 //! any more, and shipments that were merged a day ago. Days that do not change any more are joined.
 
+mod file_limit;
 mod rewrite;
 pub(crate) mod schedule;
 mod tenant;
@@ -9,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use archive::select::FOLDER_TABLE_MS;
+use chassis::problems::ProblemHandle;
+use futures::{StreamExt as _, stream};
 use model::{Day, Failure, TenantId, Tier};
 use parking_lot::Mutex;
 
@@ -34,11 +37,13 @@ pub(crate) struct Upkeep {
     archive: Archive,
     metrics: CompactorMetrics,
     today: Day,
+    /// Reports tables that are near their limit of files.
+    nearly_full: Option<ProblemHandle>,
 }
 
 impl Upkeep {
     pub(crate) const fn new(config: Config, archive: Archive, metrics: CompactorMetrics) -> Self {
-        Self { config, archive, metrics, today: Day(i64::MAX) }
+        Self { config, archive, metrics, today: Day(i64::MAX), nearly_full: None }
     }
 
     /// The same, but no age is measured from a day after `today`.
@@ -46,13 +51,22 @@ impl Upkeep {
         Self { today, ..self }
     }
 
+    /// Makes the clean-up report tables that are near their limit of files.
+    fn reporting(self, nearly_full: ProblemHandle) -> Self {
+        Self { nearly_full: Some(nearly_full), ..self }
+    }
+
     /// Does all that can be done now. Returns why a damaged table was skipped, if one was.
     pub(crate) async fn clean_up(&self) -> Result<Option<Failure>, Failure> {
         let mut history = History::default();
         history.follow(&self.archive.merges).await?;
         let inventory = Inventory::read(&self.archive, history.newest(), self.today).await?;
+        if let Some(problem) = &self.nearly_full {
+            problem.report(file_limit::warning(&inventory));
+        }
         let (archived, first) = (inventory.newest, inventory.first_within(self.config.bytes_max));
         let skipped = Mutex::default();
+        let deleting_series = tokio::sync::Mutex::new(());
         let tenants = inventory.tenants().map(|tenant| TenantUpkeep {
             archive: &self.archive,
             metrics: &self.metrics,
@@ -61,6 +75,7 @@ impl Upkeep {
             archived,
             first,
             skipped: &skipped,
+            deleting_series: &deleting_series,
         });
         let tenants: Vec<_> = tenants.collect();
         for tenant in &tenants {
@@ -71,9 +86,12 @@ impl Upkeep {
         }
         self.delete_shipments(&history, archived, first).await?;
         Inherited { archive: &self.archive, history: &history }.delete_copies().await?;
-        for tenant in &tenants {
-            tenant.rewrite().await?;
-        }
+        // The other half of the turns is left to merges.
+        let at_once = self.archive.workers.turns.half_of_threads();
+        let rewrites = stream::iter(&tenants).map(|tenant| Box::pin(tenant.rewrite()));
+        // One tenant's error must not cancel the rewrites of others, which may have run for hours.
+        let results: Vec<_> = rewrites.buffer_unordered(at_once).collect().await;
+        results.into_iter().collect::<Result<(), _>>()?;
         Ok(skipped.into_inner())
     }
 

@@ -1,35 +1,38 @@
-//! The threads on which a compactor merges ranges of metrics at the same time.
+//! The threads on which a compactor merges tenants, ranges of metrics and days at the same time.
 
 use std::num::NonZero;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use chassis::memory::ProcessMemory;
 use chassis::{Context, Tasks, priority};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use futures::{StreamExt as _, stream};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tracing::{info, warn};
 
-use crate::turns;
+use crate::turns::Turns;
 
-/// The most threads of one compactor.
-const THREADS_MAX: usize = 8;
+/// The most threads of one compactor. A tenant's day has at most about this many ranges.
+const THREADS_MAX: usize = 64;
 
 /// Starts threads. The default starts none, as simulations require.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Workers {
+    /// Each rewrite of files may take a core and hundreds of megabytes, so it needs a turn.
+    pub(crate) turns: Turns,
     tasks: Option<Tasks>,
-    memory: ProcessMemory,
-    threads_max: usize,
     idle_threads_max: usize,
 }
 
+/// The most threads at normal priority: half of the cores. The others are left to writes and queries, unless they are idle.
+fn threads_max(cores: usize) -> usize {
+    cores.div_ceil(2).min(THREADS_MAX)
+}
+
 impl Workers {
-    /// Uses up to half of the cores. The others are left to writes and queries, unless they are idle.
     pub(crate) fn new(context: &Context) -> Self {
         let cores = available_parallelism().map_or(1, NonZero::get);
-        let workers = Self::with_threads(context, cores.div_ceil(2).min(THREADS_MAX));
+        let workers = Self::with_threads(context, threads_max(cores));
         // Threads of any priority use up a container's CPU limit, and then all threads are throttled.
         if allowed_cores() != Some(cores) {
             return workers;
@@ -39,23 +42,21 @@ impl Workers {
 
     pub(crate) fn with_threads(context: &Context, threads_max: usize) -> Self {
         Self {
+            turns: Turns::new(context.memory.clone(), threads_max),
             tasks: Some(context.tasks.clone()),
-            memory: context.memory.clone(),
-            threads_max,
             idle_threads_max: threads_max,
         }
     }
 
-    /// How many threads fit into half of the memory that the process has left; at least one.
-    fn threads(&self, wanted: usize) -> usize {
-        let fits =
-            |threads: &usize| self.memory.lease().cover(threads * 2 * turns::BYTES_MAX).is_ok();
-        (2..=wanted).take_while(fits).last().unwrap_or(1)
+    /// Workers that run several turns at a time on the caller's thread, so that a test runs the same way each time.
+    #[cfg(test)]
+    pub(crate) fn in_place(turns_max: usize) -> Self {
+        Self { turns: Turns::new(<_>::default(), turns_max), ..Self::default() }
     }
 
-    /// How many threads [`Self::run_when_idle`] uses.
+    /// The number of threads that [`Self::run_when_idle`] uses, including that of the caller's turn.
     pub(crate) fn idle_threads(&self) -> usize {
-        self.threads(self.idle_threads_max)
+        self.turns.spare_threads().min(self.idle_threads_max.saturating_sub(1)) + 1
     }
 
     /// Runs `work` for each of `items` on idle cores, and removes those that are finished. Cancels the rest after an error, or
@@ -81,8 +82,10 @@ impl Workers {
             });
             async move { thread?.await.ok() }
         });
-        let (mut running, mut results) =
-            (running.buffer_unordered(self.idle_threads()), Vec::new());
+        let threads = self.idle_threads();
+        let _used = self.turns.use_threads(threads - 1);
+        let mut running = running.buffer_unordered(threads);
+        let mut results = Vec::new();
         while let Ok(Some(Some((item, result)))) =
             tokio::time::timeout(timeout, running.next()).await
         {
@@ -95,7 +98,27 @@ impl Workers {
         Ok(results)
     }
 
-    /// Runs `work` on up to `wanted` threads, this one among them, and returns their results. Dropping the future stops all.
+    /// Runs `work` in the caller's turn, on a thread of its own if several turns may run at a time. Dropping the future stops it.
+    pub(crate) async fn run_on_thread<T, F>(
+        &self,
+        work: impl FnOnce() -> F + Clone + Send + 'static,
+    ) -> T
+    where
+        T: Send + 'static,
+        F: Future<Output = T>,
+    {
+        if let Some(tasks) = self.tasks.as_ref().filter(|_| self.turns.threads_max() > 1)
+            && let Some(thread) = spawn(tasks, work.clone())
+            && let Ok(result) = thread.await
+        {
+            return result;
+        }
+        work().await
+    }
+
+    /// Runs up to `wanted` copies of `work`: one in the caller's turn, and the others as turns become free. No copy starts after
+    /// the caller's has ended. Returns all results. Dropping the future stops all copies.
+    #[expect(clippy::future_not_send, reason = "each copy of the work stays on one thread")]
     pub(crate) async fn run<T, F>(
         &self,
         wanted: usize,
@@ -105,15 +128,24 @@ impl Workers {
         T: Send + 'static,
         F: Future<Output = T>,
     {
-        let mut others = Vec::new();
-        if let Some(tasks) = &self.tasks {
-            others.extend(
-                (1..self.threads(wanted.min(self.threads_max)))
-                    .filter_map(|_| spawn(tasks, work.clone())),
-            );
-        }
-        let own = work().await;
-        join_all(others).await.into_iter().flatten().chain([own]).collect()
+        let (is_running, ended) = watch::channel(());
+        let others = (1..wanted.min(self.turns.threads_max())).map(async |_| {
+            let tasks = self.tasks.as_ref()?;
+            let mut ended = ended.clone();
+            let _turn = tokio::select! {
+                biased;
+                _ = ended.changed() => return None,
+                turn = self.turns.take() => turn,
+            };
+            spawn(tasks, work.clone())?.await.ok()
+        });
+        let own = async {
+            let result = work().await;
+            drop(is_running);
+            result
+        };
+        let (others, own) = join(join_all(others), own).await;
+        others.into_iter().flatten().chain([own]).collect()
     }
 }
 
@@ -130,7 +162,7 @@ fn spawn<T: Send + 'static, F: Future<Output = T>>(
     work: impl FnOnce() -> F + Send + 'static,
 ) -> Option<oneshot::Receiver<T>> {
     let (mut sender, receiver) = oneshot::channel();
-    let spawned = tasks.spawn_on_thread("compactor-range", move || async move {
+    let spawned = tasks.spawn_on_thread("compactor-work", move || async move {
         let result = tokio::select! {
             () = sender.closed() => return,
             result = work() => result,
@@ -147,9 +179,13 @@ fn spawn<T: Send + 'static, F: Future<Output = T>>(
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
+    use std::pin::pin;
     use std::sync::Arc;
 
+    use chassis::memory::ProcessMemory;
+    use futures::poll;
     use model::clock::ManualClock;
+    use tokio::sync::Barrier;
 
     use super::*;
 
@@ -169,12 +205,34 @@ mod tests {
         assert_eq!((policies, items), (vec![SCHED_IDLE; 3], vec![]));
     }
 
+    #[test]
+    fn half_of_the_cores_merge() {
+        assert_eq!([1, 2, 3, 16, 64, 256].map(threads_max), [1, 1, 2, 8, 32, 64]);
+    }
+
+    #[tokio::test]
+    async fn running_work_gets_the_turns_that_become_free() {
+        let workers = Workers::with_threads(&Context::new(Arc::new(ManualClock::new(0))), 2);
+        let _turn = workers.turns.take().await;
+        let other = workers.turns.take().await;
+        let both = Arc::new(Barrier::new(2));
+        let work = move || {
+            let both = Arc::clone(&both);
+            async move { both.wait().await.is_leader() }
+        };
+        let mut running = pin!(workers.run(9, work));
+        assert!(poll!(&mut running).is_pending());
+        drop(other);
+        assert_eq!(running.await.len(), 2);
+    }
+
     #[tokio::test]
     async fn threads_are_limited_by_the_work_the_cores_and_the_memory() {
         for (wanted, limit_gib, expected) in [(9, 100, 4), (2, 100, 2), (9, 7, 3), (9, 1, 1)] {
             let mut context = Context::new(Arc::new(ManualClock::new(0)));
             context.memory = ProcessMemory::measured_by(limit_gib << 30, || Some(0));
             let workers = Workers::with_threads(&context, 4);
+            let _turn = workers.turns.take().await;
             let threads = workers.run(wanted, || async { std::thread::current().id() }).await;
             assert_eq!(threads.into_iter().collect::<HashSet<_>>().len(), expected);
         }

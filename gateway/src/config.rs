@@ -1,8 +1,8 @@
 //! Settings of the gateway.
 
 use chassis::limits::{HISTOGRAM_BUCKETS_MAX, LimitsWatch, TenantLimits};
-use chassis::process;
 use chassis::server::CorsOrigin;
+use chassis::sizing::MachineDefaults;
 use config::scrape_job::ScrapeFeatures;
 use config::{RangeError, check_numbers, parse_bytes, parse_ms};
 use model::TenantId;
@@ -63,9 +63,10 @@ pub struct Config {
     #[arg(long = "gateway.series-cache-entries-max", default_value_t = 0)]
     pub series_cache_entries_max: usize,
 
-    /// Maximum compressed size of scraped pages buffered while ingesters are unavailable; the oldest are dropped.
-    #[arg(long = "scrape.held-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 64 * MIB)]
-    pub scrape_held_bytes_max: usize,
+    /// Maximum compressed size of scraped pages buffered while ingesters are unavailable; the oldest are dropped. By default a
+    /// 64th of the memory that the process may use, and at least 64 MiB.
+    #[arg(long = "scrape.held-bytes-max", value_parser = parse_bytes::<usize>)]
+    pub scrape_held_bytes_max: Option<usize>,
 
     /// Maximum number of labels per series, including the metric name. By default 1,024.
     #[arg(long = "limits.label-names-per-series-max")]
@@ -214,7 +215,7 @@ impl Config {
     /// How many series the cache may know: as set, or what suits the machine.
     pub(crate) fn series_cache_entries(&self) -> usize {
         match self.series_cache_entries_max {
-            0 => series_cache_entries_within(process::usable_memory_bytes()),
+            0 => MachineDefaults::current().series_cache_entries,
             entries => entries,
         }
     }
@@ -243,13 +244,6 @@ impl Default for Config {
     }
 }
 
-/// A series that the cache does not know costs ten times as much to write, so it has room for more than an ingester with this
-/// memory can hold.
-fn series_cache_entries_within(memory_bytes: Option<u64>) -> usize {
-    let entries = memory_bytes.unwrap_or_default() / 16 / 32;
-    usize::try_from(entries.clamp(4_000_000, 1 << 31)).unwrap_or(usize::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -257,12 +251,6 @@ mod tests {
     #[test]
     fn the_defaults_are_valid() {
         assert_eq!(Config::default().validate(), Ok(()));
-    }
-
-    #[test]
-    fn the_series_cache_grows_with_the_machine() {
-        let entries = [None, Some(1 << 29), Some(4 << 30)].map(series_cache_entries_within);
-        assert_eq!(entries, [4_000_000, 4_000_000, 8 << 20]);
     }
 
     #[test]

@@ -39,7 +39,7 @@ use meta_group::begin_level;
 /// As in the bundled alert `VarveArchiveBehind`.
 const BEHIND_MS_MAX: i64 = 6 * 3_600_000;
 
-/// What hand-over and recovery copies share.
+/// The state that hand-over and recovery copies share.
 #[derive(Debug)]
 pub(crate) struct Archiver {
     pub(crate) node: Arc<LocalNode>,
@@ -66,6 +66,14 @@ impl Archiver {
             is_new.then_some((local, route.generation))
         };
         self.node.partitions.led().into_iter().filter_map(with_generation).collect()
+    }
+
+    /// How far the archive is behind.
+    fn lag(&self) -> ArchiveLag {
+        let late_ms = self.node.config.archive_late_ms();
+        let lag = ArchiveLag::of(&self.node.partitions.view(), self.hand_over.archived(), late_ms);
+        // A later sample was stored while a clock was wrong.
+        ArchiveLag { newest_ms: lag.newest_ms.min(self.node.context.clock.now_ms()), ..lag }
     }
 
     /// Why the store fails, while samples are to leave for it.
@@ -199,12 +207,9 @@ impl ArchiveWriter for Archiver {
                  node and of the compactors"
             ));
         }
-        let (archived, late_ms) = (self.hand_over.archived(), self.node.config.archive_late_ms());
-        let mut lag = ArchiveLag::of(&self.node.partitions.view(), archived, late_ms);
-        // A later sample was stored while a clock was wrong.
-        lag.newest_ms = lag.newest_ms.min(self.node.context.clock.now_ms());
+        let lag = self.lag();
         let is_overdue = lag.behind_ms() > BEHIND_MS_MAX;
-        self.overdue.lock().note(archived, is_overdue, Instant::now()).then(|| {
+        self.overdue.lock().note(lag.archived, is_overdue, Instant::now()).then(|| {
             format!(
                 "archiving is more than {} behind, and samples stay on the nodes; check that a compactor runs, and its log",
                 format_duration(BEHIND_MS_MAX)

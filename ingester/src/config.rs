@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chassis::limits::{LimitsWatch, TenantLimits};
+use chassis::sizing::{self, MachineDefaults};
 use config::{
     RETENTION_MS_MAX, RETENTION_MS_MIN, RangeError, RequestedRetention, check_durations_ms,
     check_numbers, parse_bytes, parse_duration, parse_ms,
@@ -19,6 +20,9 @@ pub use cluster::ClusterConfig;
 const ARCHIVE_LATE_MS_MAX: i64 = 31 * 24 * 3_600_000;
 
 const MIB: u64 = 1 << 20;
+
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
+const CHECKPOINT_LOG_BYTES: u64 = 48 * MIB;
 
 /// Each partition adds a frame to every write. Two per node are enough for every node to lead one, although leadership is
 /// balanced only to within one.
@@ -40,12 +44,14 @@ pub struct Config {
     #[arg(long = "ingester.partitions", default_value_t = 0)]
     pub partitions: u32,
 
-    /// Time between two checkpoints of a partition; a restart replays at most the log since the last one.
-    #[arg(long = "ingester.checkpoint-interval-ms", value_parser = parse_ms, default_value_t = 60_000)]
+    /// Time between two checkpoints of a partition; a restart replays at most the log since the last one. 0 for one minute, or
+    /// up to ten for large partitions.
+    #[arg(long = "ingester.checkpoint-interval-ms", value_parser = parse_ms, default_value_t = 0)]
     pub checkpoint_interval_ms: u64,
 
-    /// Size of the log at which a partition writes a checkpoint early.
-    #[arg(long = "ingester.checkpoint-log-bytes", value_parser = parse_bytes::<u64>, default_value_t = 48 * MIB)]
+    /// Size of the log at which a partition writes a checkpoint early. 0 for twice the size of its last checkpoint, and at
+    /// least 48 MiB.
+    #[arg(long = "ingester.checkpoint-log-bytes", value_parser = parse_bytes::<u64>, default_value_t = 0)]
     pub checkpoint_log_bytes: u64,
 
     /// Size of the samples that may wait for a partition's log; further writes get 503.
@@ -148,8 +154,9 @@ pub struct Config {
     #[arg(long = "ingester.query-samples-max", default_value_t = 2_000_000_000)]
     pub query_samples_max: u64,
 
-    /// Maximum memory of a fragment of a query; the query fails if it needs more.
-    #[arg(long = "ingester.query-bytes-max", value_parser = parse_bytes::<u64>, default_value_t = 512 * MIB)]
+    /// Maximum memory of a fragment of a query; the query fails if it needs more. 0 for an eighth of the memory that the
+    /// process may use, and at least 512 MiB.
+    #[arg(long = "ingester.query-bytes-max", value_parser = parse_bytes::<u64>, default_value_t = 0)]
     pub query_bytes_max: u64,
 
     /// Time limit of a fragment of a query.
@@ -200,6 +207,33 @@ impl Config {
         }
     }
 
+    /// The memory limit of a fragment of a query.
+    pub(crate) fn query_bytes(&self) -> u64 {
+        match self.query_bytes_max {
+            0 => {
+                let defaults = MachineDefaults::within(Some(self.memory_limit_bytes()));
+                sizing::query_bytes(defaults.queries_bytes) as u64
+            }
+            bytes => bytes,
+        }
+    }
+
+    /// The time between two checkpoints of a small partition.
+    pub(crate) const fn checkpoint_interval(&self) -> Duration {
+        match self.checkpoint_interval_ms {
+            0 => CHECKPOINT_INTERVAL,
+            interval_ms => Duration::from_millis(interval_ms),
+        }
+    }
+
+    /// The size of the log at which a small partition writes a checkpoint early.
+    pub(crate) const fn checkpoint_log_limit(&self) -> u64 {
+        match self.checkpoint_log_bytes {
+            0 => CHECKPOINT_LOG_BYTES,
+            bytes => bytes,
+        }
+    }
+
     /// Has `limits` say what the flags do.
     pub fn set_limits(&self, limits: &mut TenantLimits) {
         limits.max_global_series_per_user = self.series_max as usize;
@@ -222,17 +256,19 @@ impl Config {
     /// # Errors
     /// Names the first flag that cannot.
     pub fn validate(&self) -> Result<(), RangeError> {
+        let interval_ms = millis(self.checkpoint_interval()).unsigned_abs();
         check_numbers([
             ("ingester.partitions", u64::from(self.partitions), 0, Self::PARTITIONS_MAX.into()),
-            ("ingester.checkpoint-interval-ms", self.checkpoint_interval_ms, 1_000, 3_600_000),
-            ("ingester.checkpoint-log-bytes", self.checkpoint_log_bytes, MIB, 1 << 40),
+            ("ingester.checkpoint-interval-ms", interval_ms, 1_000, 3_600_000),
+            ("ingester.checkpoint-log-bytes", self.checkpoint_log_limit(), MIB, 1 << 40),
             ("ingester.queue-bytes-max", self.queue_bytes_max, MIB, 1 << 31),
             ("ingester.write-timeout-ms", self.write_timeout_ms, 1, 3_600_000),
             ("storage.exemplars.max-exemplars", u64::from(self.exemplars_max), 0, 100_000_000),
             ("ingester.query-samples-max", self.query_samples_max, 1, u64::MAX),
-            ("ingester.query-bytes-max", self.query_bytes_max, MIB, 1 << 40),
+            ("ingester.query-bytes-max", self.query_bytes(), MIB, 1 << 44),
             ("ingester.query-timeout-ms", self.query_timeout_ms, 1, 3_600_000),
             ("cluster.replication-factor", u64::from(self.cluster.replication_factor), 1, 9),
+            ("cluster.copy-bytes-per-second", self.cluster.copy_bytes_per_second, MIB, 1 << 40),
         ])?;
         let retention_ms = millis(self.retention_time);
         let idle_ms = Some(millis(self.idle_series_timeout)).filter(|idle_ms| *idle_ms != 0);

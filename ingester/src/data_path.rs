@@ -16,6 +16,7 @@
 //! | [`forwarding`] | sends committed samples to remote storages |
 
 pub(crate) mod block_compaction;
+mod checkpoints;
 pub(crate) mod cleanup;
 pub(crate) mod deletes;
 pub(crate) mod emptied;

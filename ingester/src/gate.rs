@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use chassis::Tasks;
 use chassis::memory::{ProcessMemory, needed_bytes, series_limit_bytes};
+use chassis::sizing::MachineDefaults;
 use model::{Failure, FailureKind};
 use parking_lot::RwLock;
 use tracing::{info, warn};
@@ -283,7 +284,7 @@ impl Gate {
         let disk = self.shared.measure.disk();
         let memory_bytes = self.shared.measure.memory_bytes();
         let limit_bytes = memory.limit_bytes().unwrap_or_else(|| self.last().limit_bytes);
-        head::size_block_cache(limit_bytes);
+        head::size_block_cache(limit_bytes, MachineDefaults::current().read_cache_bytes);
         let mut last = self.shared.last.write();
         *last = Figures {
             disk,

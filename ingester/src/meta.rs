@@ -32,7 +32,7 @@ use cluster::{
 use consensus::GroupId;
 use model::codec::CodecError;
 use model::deletes::DeleteList;
-use model::machine::{Checkpointed, Machine};
+use model::machine::{Checkpointed, Machine, PendingCheckpoint};
 use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError};
 use model::{PartitionId, RegionMap};
 use parking_lot::{Mutex, RwLock};
@@ -230,12 +230,12 @@ impl Machine for Meta {
         reply
     }
 
-    fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
+    fn checkpoint(&self, batch: &mut StateBatch) -> PendingCheckpoint {
         let key = table_key(self.state_id.load(Ordering::Relaxed));
         let table = self.table.read();
         batch.put(Column::Meta, &key, &table.encode(&key));
         *self.written.lock() = (table.epoch, table.level);
-        Checkpointed(table.epoch)
+        Checkpointed(table.epoch).into()
     }
 
     fn checkpoint_done(&self, Checkpointed(epoch): Checkpointed) {

@@ -294,6 +294,7 @@ impl Collector for IngesterMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let partitions = self.partitions.all();
         let stragglers: usize = partitions.iter().map(|local| local.group.stragglers().len()).sum();
+        let logged: u64 = partitions.iter().map(|local| local.group.logged_bytes()).sum();
         let pending_windows = pending_windows(&partitions);
         let partitions = partitions.iter().filter(|local| !local.is_copy());
         let refs_left = partitions.clone().map(|local| local.group.machine().ref_usage().left());
@@ -340,6 +341,11 @@ impl Collector for IngesterMetrics {
                 i64::try_from(pending_windows).unwrap_or(i64::MAX),
             ),
             (
+                "varve_ingester_log_bytes_since_checkpoint",
+                "Bytes logged since each partition's last periodic checkpoint, which a restart would replay",
+                i64::try_from(logged).unwrap_or(i64::MAX),
+            ),
+            (
                 "varve_ingester_stragglers",
                 "Replicas that have been behind for a long time, in partitions that this node \
                  leads",
@@ -350,6 +356,12 @@ impl Collector for IngesterMetrics {
             let metric = encoder.encode_descriptor(name, help, None, gauge.metric_type())?;
             gauge.encode(metric)?;
         }
+        self.encode_poisoned(&mut encoder)
+    }
+}
+
+impl IngesterMetrics {
+    fn encode_poisoned(&self, encoder: &mut DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let poisoned = self.state.upgrade().map_or(0, |state| state.poisoned_entries());
         let counter = ConstCounter::new(poisoned);
         let (name, help) = (

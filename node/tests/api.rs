@@ -93,7 +93,7 @@ fn a_node_tells_about_itself() {
 #[test]
 #[ignore = "slow"]
 fn bad_questions_get_their_answers_and_disturb_nobody() {
-    let (node, _folder) = node(&[]);
+    let (node, _folder) = node(&[("VARVE_QUERY_MEMORY_BYTES_MAX", "512MiB")]);
     let node = &node;
     let mut asked = 0;
     let alone = ask_while(node, || {

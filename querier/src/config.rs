@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chassis::limits::{LimitsWatch, TenantLimits};
-use chassis::process;
+use chassis::sizing::{self, MachineDefaults};
 use config::{RangeError, check_durations_ms, check_numbers, parse_bytes, parse_count};
 use model::Labels;
 use model::time::{DurationError, parse_duration_ms};
@@ -16,9 +16,6 @@ const MIB: usize = 1 << 20;
 
 /// The default lookback delta.
 const LOOKBACK: &str = "5m";
-
-/// Memory of all queries together where nobody can tell how much the process may use.
-const TOTAL_MEMORY_BYTES: usize = 2_048 * MIB;
 
 /// The longest time that a setting may name: a year. Sums of a few of them cannot overflow.
 const DURATION_MS_MAX: i64 = 366 * 86_400_000;
@@ -65,8 +62,8 @@ pub struct Config {
     )]
     pub slow_ms: i64,
 
-    /// Maximum memory of a query; larger ones get 422.
-    #[arg(long = "query.memory-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 512 * MIB)]
+    /// Maximum memory of a query; larger ones get 422. 0 for half of `--query.total-memory-bytes-max`, and at least 512 MiB.
+    #[arg(long = "query.memory-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 0)]
     pub query_memory_bytes_max: usize,
 
     /// Maximum memory of all queries together; a query that would exceed it gets 503. 0 for a quarter of
@@ -119,6 +116,10 @@ pub struct Config {
     #[arg(skip)]
     pub takes_writes: bool,
 
+    /// `--ingester.memory-limit`, if it is set. Set by the node.
+    #[arg(skip)]
+    pub memory_limit_bytes: Option<u64>,
+
     /// Whether the admin API is enabled. Set by the node from `--web.enable-admin-api`.
     #[arg(skip)]
     pub has_admin_api: bool,
@@ -146,7 +147,17 @@ impl Config {
     /// Memory of all queries together: as set, or what suits the machine.
     pub(crate) fn total_memory_bytes(&self) -> usize {
         match self.total_memory_bytes_max {
-            0 => share_of_queries(process::usable_memory_bytes()),
+            0 => MachineDefaults::current().queries_bytes,
+            bytes => bytes,
+        }
+    }
+
+    fn query_memory_bytes(&self) -> usize {
+        match self.query_memory_bytes_max {
+            0 if self.total_memory_bytes_max == 0 => {
+                sizing::query_bytes(MachineDefaults::within(self.memory_limit_bytes).queries_bytes)
+            }
+            0 => sizing::query_bytes(self.total_memory_bytes_max),
             bytes => bytes,
         }
     }
@@ -154,7 +165,7 @@ impl Config {
     /// Has `limits` say what the flags do.
     pub fn set_limits(&self, limits: &mut TenantLimits) {
         limits.max_samples_per_query = self.samples_max;
-        limits.max_estimated_memory_consumption_per_query = self.query_memory_bytes_max;
+        limits.max_estimated_memory_consumption_per_query = self.query_memory_bytes();
     }
 
     /// What each tenant may do.
@@ -190,7 +201,7 @@ impl Config {
             ("query.max-concurrency", self.concurrency_max, 1, 1 << 16),
             ("query.sql-max-concurrency", self.sql_concurrency_max, 0, 1 << 10),
             ("query.max-queued", self.queued_max, 0, 1 << 16),
-            ("query.memory-bytes-max", self.query_memory_bytes_max, MIB, 1 << 44),
+            ("query.memory-bytes-max", self.query_memory_bytes(), MIB, 1 << 44),
             ("query.total-memory-bytes-max", self.total_memory_bytes(), MIB, 1 << 44),
             ("query.cache-bytes-max", self.cache_bytes_max, 0, 1 << 44),
         ])?;
@@ -203,12 +214,6 @@ impl Default for Config {
     fn default() -> Self {
         chassis::flag_defaults()
     }
-}
-
-/// A quarter of what the process may use: most of a node's memory holds series and their newest samples.
-fn share_of_queries(usable_bytes: Option<u64>) -> usize {
-    let share = usable_bytes.and_then(|bytes| usize::try_from(bytes / 4).ok());
-    share.map_or(TOTAL_MEMORY_BYTES, |bytes| bytes.max(MIB))
 }
 
 /// As in Prometheus, zero stands for the default.
@@ -254,13 +259,15 @@ mod tests {
     }
 
     #[test]
-    fn queries_share_a_quarter_of_the_memory_unless_told_otherwise() {
-        assert_eq!(share_of_queries(Some(8 << 30)), 2 << 30);
-        assert_eq!(share_of_queries(Some(1)), MIB);
-        assert_eq!(share_of_queries(None), TOTAL_MEMORY_BYTES);
-        let config = Config { total_memory_bytes_max: 3 * MIB, ..Config::default() };
-        assert_eq!(config.total_memory_bytes(), 3 * MIB);
-        assert!(Config::default().total_memory_bytes() >= MIB);
+    fn a_query_gets_half_of_the_memory_of_all_unless_its_flag_is_set() {
+        let limit = |total_memory_bytes_max, query_memory_bytes_max| {
+            let config =
+                Config { total_memory_bytes_max, query_memory_bytes_max, ..Config::default() };
+            config.query_memory_bytes()
+        };
+        assert_eq!(limit(4_096 * MIB, 0), 2_048 * MIB);
+        assert_eq!(limit(3 * MIB, 0), 512 * MIB);
+        assert_eq!(limit(4_096 * MIB, MIB), MIB);
     }
 
     #[test]

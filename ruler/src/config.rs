@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use chassis::limits::{LimitsWatch, TenantLimits};
 use chassis::server::CorsOrigin;
+use chassis::sizing::MachineDefaults;
 use config::{RangeError, check_durations_ms, check_numbers, parse_bytes, parse_count};
 use model::TenantId;
 use model::records::limits::RECORDS_MAX;
@@ -27,9 +28,9 @@ const ALERTS_MAX: usize = RECORDS_MAX;
 #[group(id = "ruler")]
 pub struct Config {
     /// Maximum number of slow rules that are evaluated at the same time. Twice as many slots are reserved for short
-    /// evaluations. Rules do not wait for other queries.
-    #[arg(long = "rules.max-concurrent-evals", value_parser = parse_count, default_value_t = 4)]
-    pub evaluations_max: usize,
+    /// evaluations. Rules do not wait for other queries. By default half of the cores, and at least 4.
+    #[arg(long = "rules.max-concurrent-evals", value_parser = parse_count)]
+    pub evaluations_max: Option<usize>,
 
     /// Minimum time to wait before resending a firing alert to the Alertmanagers in `alerting`.
     #[arg(
@@ -163,8 +164,13 @@ impl Config {
     /// The queries that the querier has to admit at a time: one for each regular and reserved turn, and some for queries
     /// that are being canceled, or that load the state of a group.
     #[must_use]
-    pub const fn queries_max(&self) -> usize {
-        self.evaluations_max.saturating_mul(5)
+    pub fn queries_max(&self) -> usize {
+        self.evaluations().saturating_mul(5)
+    }
+
+    /// The number of slow rules that are evaluated at the same time.
+    pub(crate) fn evaluations(&self) -> usize {
+        self.evaluations_max.unwrap_or_else(|| MachineDefaults::current().rule_evaluations)
     }
 
     /// Has `limits` say what the flags do.
@@ -193,7 +199,7 @@ impl Config {
             ("rules.alert.for-outage-tolerance", self.outage_tolerance_ms, 0, DURATION_MS_MAX),
         ])?;
         check_numbers([
-            ("rules.max-concurrent-evals", self.evaluations_max, 1, 1 << 10),
+            ("rules.max-concurrent-evals", self.evaluations(), 1, 1 << 10),
             ("alertmanager.notification-queue-capacity", self.queue.alerts_max, 1, 1 << 24),
             ("alertmanager.notification-batch-size", self.queue.batch_alerts_max, 1, 1 << 16),
             ("limits.alerts-max", self.notifications.alerts_max, 1, ALERTS_MAX),
@@ -236,7 +242,7 @@ mod tests {
 
     #[test]
     fn a_setting_that_cannot_work_is_named() {
-        let config = Config { evaluations_max: 0, ..Config::default() };
+        let config = Config { evaluations_max: Some(0), ..Config::default() };
         let text = "--rules.max-concurrent-evals is 0, it must be between 1 and 1024";
         assert_eq!(config.validate().unwrap_err().to_string(), text);
     }

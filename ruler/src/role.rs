@@ -131,7 +131,7 @@ impl Ruler {
             appender,
             outages,
             units: parts.lease.units(),
-            turns: Turns::new(parts.config.evaluations_max),
+            turns: Turns::new(parts.config.evaluations()),
         });
         let schedule = Schedule::new(&runner, &book);
         metrics.register(&mut parts.context.metrics.lock());

@@ -38,7 +38,7 @@ use super::tables::TableState;
 use crate::archive::Archive;
 use crate::error::rejected;
 use crate::history::History;
-use crate::progress::Progress;
+use crate::progress::PartProgress;
 use crate::resources::MergeResources;
 use crate::retention::Retention;
 
@@ -46,7 +46,7 @@ use crate::retention::Retention;
 #[derive(Debug)]
 pub(crate) struct PieceMerge {
     archive: Archive,
-    progress: Progress,
+    progress: PartProgress,
     number: u64,
     name: PieceName,
     manifest: PieceManifest,
@@ -68,6 +68,7 @@ impl PieceMerge {
         name: PieceName,
         manifest: PieceManifest,
         retention: Retention,
+        progress: PartProgress,
     ) -> Result<Self, Failure> {
         let (archive, tenant) = (resources.archive.clone(), &name.tenant);
         let tables = Tier::ALL.map(|tier| archive.tables.tier(tenant, tier));
@@ -92,7 +93,7 @@ impl PieceMerge {
         let piece = Self {
             deletes,
             newest: newest.min(Day::of(archive.clock.now_ms())).max(name.day),
-            progress: resources.progress.clone(),
+            progress,
             number: history.next_number(),
             archive,
             name,
@@ -148,7 +149,9 @@ impl PieceMerge {
         let shared = Arc::clone(&piece);
         let work = move || Box::pin(Arc::clone(&shared).drain(Arc::clone(&queue)));
         let (mut numbers, mut histograms) = (Rewritten::default(), Rewritten::default());
-        for ranges in resources.workers.run(count, work).await.into_iter().chain([Ok(merged)]) {
+        for ranges in
+            resources.archive.workers.run(count, work).await.into_iter().chain([Ok(merged)])
+        {
             for [of_numbers, of_histograms] in ranges? {
                 numbers.extend(of_numbers);
                 histograms.extend(of_histograms);

@@ -19,7 +19,7 @@ use super::series_day::SeriesDay;
 use super::tables::DayFiles;
 use crate::archive::Archive;
 use crate::error::MergeError;
-use crate::progress::Progress;
+use crate::progress::PartProgress;
 
 /// The most shipments that are merged at a time. If there are more, some are merged into files of their own first.
 const RUNS_MAX: usize = 160;
@@ -30,7 +30,7 @@ const RUN_BYTES: usize = 3 << 20;
 #[derive(Debug)]
 pub(super) struct RangeMerge {
     pub(super) archive: Archive,
-    pub(super) progress: Progress,
+    pub(super) progress: PartProgress,
     pub(super) tenant: TenantId,
     pub(super) day: Day,
     /// Each with its place in the merge, in the order in which values count.
@@ -94,7 +94,7 @@ impl RangeMerge {
 
     /// The shipments that fit into half of the turn's memory. Fewer than the root of their number would leave more files to merge.
     fn runs_max(&self) -> usize {
-        let fitting = self.archive.turns.bytes() / 2 / RUN_BYTES;
+        let fitting = self.archive.workers.turns.bytes() / 2 / RUN_BYTES;
         fitting.max(self.shipments.len().isqrt() + 1).min(RUNS_MAX)
     }
 

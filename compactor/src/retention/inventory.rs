@@ -1,5 +1,6 @@
 //! Which days all tables have, and how large they are: what retention is measured from, and what it would delete.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use archive::hand_over::FinishedMerge;
@@ -13,9 +14,18 @@ use crate::day_sets::day_sets;
 #[derive(Debug)]
 pub(crate) struct Inventory {
     tenants: Vec<(TenantId, Vec<DayFiles>)>,
+    fullest_tables: Vec<TableFiles>,
     /// The day that ages are measured from: the newest whole one that has samples, and is not in the future. A single
     /// sample from a clock that jumped ahead makes the empty days before it count as archived.
     pub(crate) newest: Day,
+}
+
+/// The number of files that count toward a table's limit.
+#[derive(Debug)]
+pub(crate) struct TableFiles {
+    pub(crate) tenant: TenantId,
+    pub(crate) table: String,
+    pub(crate) files: usize,
 }
 
 /// Files of one table. Those of several days count for the last one.
@@ -38,8 +48,10 @@ impl Inventory {
     ) -> Result<Self, Failure> {
         let latest = merge.map_or(Day::NONE, FinishedMerge::newest_day).min(today);
         let mut tenants = Vec::new();
+        let mut fullest_tables = Vec::new();
         for tenant in archive.tables.tenants().await? {
             let mut files = Vec::new();
+            let mut counts = Vec::new();
             let tiers = Tier::ALL.into_iter().cycle();
             for (table, tier) in archive.tables.of_tenant(&tenant).into_iter().zip(tiers) {
                 let snapshot = match table.snapshot().await.map_err(Failure::from) {
@@ -48,18 +60,24 @@ impl Inventory {
                     // A damaged table is reported when it is cleaned up.
                     Ok(None) | Err(_) => continue,
                 };
+                counts.push(TableFiles {
+                    tenant: tenant.clone(),
+                    table: table.path().filename().unwrap_or_default().to_owned(),
+                    files: snapshot.counted_files(),
+                });
                 files.extend(day_sets(&snapshot).iter().map(|set| DayFiles {
                     tier,
                     day: set.last(),
                     bytes: set.files.iter().map(|file| file.bytes).sum(),
                 }));
             }
+            fullest_tables.extend(counts.into_iter().min_by_key(|table| Reverse(table.files)));
             tenants.push((tenant, files));
         }
         let days = tenants.iter().flat_map(|(_, files)| files).map(|files| files.day);
         let newest = days.filter(|day| *day <= latest).max().unwrap_or(Day::NONE);
         let newest = newest.min(merge.map_or(Day::NONE, FinishedMerge::newest_whole_day));
-        Ok(Self { tenants, newest })
+        Ok(Self { tenants, fullest_tables, newest })
     }
 
     /// The same for the archive as it is now.
@@ -70,6 +88,11 @@ impl Inventory {
 
     pub(crate) fn tenants(&self) -> impl Iterator<Item = &TenantId> {
         self.tenants.iter().map(|(tenant, _)| tenant)
+    }
+
+    /// The table with the most files of each tenant.
+    pub(crate) fn fullest_tables(&self) -> &[TableFiles] {
+        &self.fullest_tables
     }
 
     /// The oldest day that stays so that all tables are small enough.

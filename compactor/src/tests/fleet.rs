@@ -118,7 +118,7 @@ impl Partition {
         let mut objects = Vec::new();
         for shipment in due {
             let (day, span) = (shipment.day, shipment.span);
-            let mut series = head::testing::closed_series(&self.head.head, day).unwrap();
+            let mut series = head::testing::series_of_span(&self.head.head, day, span).unwrap();
             series.sort_by(|one, other| {
                 let by_labels = compare_series(&one.labels, &other.labels);
                 one.tenant.cmp(&other.tenant).then(by_labels)

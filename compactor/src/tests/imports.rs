@@ -21,7 +21,6 @@ use model::{Tier, TimeRange};
 use super::tiers::rolled;
 use super::*;
 use crate::backlog::days_in;
-use crate::workers::Workers;
 
 /// A day that the default retention keeps in `1h` and `1d`.
 const OLD: Day = Day(DAY.0 - 120).first_of_month();
@@ -264,9 +263,8 @@ async fn a_large_day_in_one_file_is_divided_among_threads() {
         let archive = archive(&site.store);
         let workers = Workers::with_threads(&chassis::Context::new(Arc::clone(&archive.clock)), 2);
         let mut compactor = Looker::new(MergeResources {
-            workers,
             range_bytes: 32 << 10,
-            ..MergeResources::new(archive)
+            ..MergeResources::new(archive.with_workers(workers))
         });
         assert_eq!(Box::pin(compactor.look()).await, Ok(true));
         assert_eq!((site.outcome().await, site.files(tier).await), (Ok([1_200, 0, 0]), 4));

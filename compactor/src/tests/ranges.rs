@@ -11,7 +11,6 @@ use model::{Tier, TimeRange};
 use proptest::prelude::*;
 
 use super::*;
-use crate::workers::Workers;
 
 /// Each gets its own range. The last two are histograms.
 const METRICS: [&str; 6] = ["b", "d", "f", "h", "x", "y"];
@@ -146,7 +145,8 @@ async fn two_compactors_share_one_day_with_the_same_result_as_one() {
 async fn several_threads_merge_each_range_once() {
     let world = World::new().await;
     let workers = Workers::with_threads(&Context::new(Arc::new(ManualClock::new(0))), 3);
-    assert_eq!(run(MergeResources { workers, ..resources(&world.store) }).await.unwrap(), 6);
+    let archive = archive(&world.store).with_workers(workers);
+    assert_eq!(run(MergeResources { archive, ..resources(&world.store) }).await.unwrap(), 6);
     world.check().await;
 }
 
@@ -231,7 +231,8 @@ async fn play(rounds: Vec<Round>) {
             store.advance(Duration::from_secs(61));
         };
         store.cut_off_after(requests);
-        let second = MergeResources { range_bytes, ..resources(&store) };
+        let archive = archive(&store).with_workers(Workers::in_place(2));
+        let second = MergeResources { archive, range_bytes, ..resources(&store) };
         let _ = tokio::join!(run(resources(&store)), run(second), expire);
         store.reconnect();
         if !before.is_empty() {

@@ -1,4 +1,4 @@
-//! Writes files of a table anew: without some of their series, or several days as one.
+//! Rewrites files of a table: without some of their series, or several days as one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -9,7 +9,7 @@ use archive::delta::{DataFile, DeltaTable, TableChange, TableOperation, TableSna
 use archive::digest::Bits;
 use archive::raw::{DayBuffer, LabelColumns, Table};
 use archive::tables::Partition;
-use model::{Day, Failure};
+use model::{Day, Failure, Tier};
 
 use super::tenant::KeptTable;
 use crate::archive::Archive;
@@ -26,7 +26,7 @@ pub(super) async fn rest_of<T: Table<Value: Bits>>(
     set: &DaySet,
     kept: &KeptSeries<'_>,
 ) -> Result<Option<Vec<Arc<DataFile>>>, Failure> {
-    let _turn = archive.turns.take().await;
+    let _turn = archive.workers.turns.take().await;
     let reader = || DayReader::<T>::new(&archive.store, table.clone(), &set.files);
     let mut samples = DayBuffer::default();
     if reader().next_of(&mut samples, |labels| !kept.has(labels)).await?.is_none() {
@@ -52,29 +52,56 @@ pub(super) async fn join<T: Table<Value: Bits>>(
     loop {
         let Some(snapshot) = table.snapshot().await? else { return Ok(()) };
         let sets = day_sets(&snapshot);
-        let Some(mut joined) = next_join(&sets, changing) else { return Ok(()) };
+        let Some(joined) = next_join(&sets, changing) else { return Ok(()) };
         // An import would split them again.
         if !archive.imports.waiting().await?.is_empty() {
             return Ok(());
         }
-        let _turn = archive.turns.take().await;
-        joined.sort_by_key(|set| set.days.first_key_value().map(|(day, _)| *day));
-        let (columns, partition) = (columns(&snapshot), Partition::of(*tier, joined[0].last()));
-        let ranges = joined.iter().map(|set| ranges_of(set)).max_by_key(MetricRanges::count);
-        let mut new = NewFiles::<T>::new(archive, table.clone(), partition, &columns)
+        let _turn = archive.workers.turns.take().await;
+        let mut sets: Vec<DaySet> = joined.into_iter().cloned().collect();
+        sets.sort_by_key(|set| set.days.first_key_value().map(|(day, _)| *day));
+        let join = DayJoin {
+            archive: archive.clone(),
+            table: table.clone(),
+            tier: *tier,
+            columns: columns(&snapshot),
+            sets,
+        };
+        archive.workers.run_on_thread(move || Box::pin(join.run::<T>())).await?;
+    }
+}
+
+/// One join of days, for any thread.
+#[derive(Debug, Clone)]
+struct DayJoin {
+    archive: Archive,
+    table: DeltaTable,
+    tier: Tier,
+    columns: LabelColumns,
+    /// The days to join, oldest first.
+    sets: Vec<DaySet>,
+}
+
+impl DayJoin {
+    async fn run<T: Table<Value: Bits>>(self) -> Result<(), Failure> {
+        let Self { archive, table, tier, columns, sets } = &self;
+        let partition = Partition::of(*tier, sets[0].last());
+        let ranges = sets.iter().map(ranges_of).max_by_key(MetricRanges::count);
+        let mut new = NewFiles::<T>::new(archive, table.clone(), partition, columns)
             .with_ranges(ranges.unwrap_or_default());
-        join_into(&mut new, archive, table, &joined).await?;
+        join_into(&mut new, archive, table, sets).await?;
         let (mut files, _) = Box::pin(new.finish(archive)).await?;
         if files.is_empty() {
             // A purge has emptied these days. A finer tier expires only while this one has them.
-            let empty = NewFiles::<T>::new(archive, table.clone(), partition, &columns);
+            let empty = NewFiles::<T>::new(archive, table.clone(), partition, columns);
             files = Box::pin(empty.into_version_file(archive)).await?;
         }
-        let files = mark_as(&files, &joined.iter().flat_map(|set| set.days.clone()).collect());
-        let days: BTreeMap<_, _> = joined.iter().flat_map(|set| set.versions()).collect();
-        let old: Vec<_> = joined.iter().flat_map(|set| set.files.iter().cloned()).collect();
-        let change = replace_rollups::<T>(*tier, &columns, &days, &old, &files);
+        let files = mark_as(&files, &sets.iter().flat_map(|set| set.days.clone()).collect());
+        let days: BTreeMap<_, _> = sets.iter().flat_map(DaySet::versions).collect();
+        let old: Vec<_> = sets.iter().flat_map(|set| set.files.iter().cloned()).collect();
+        let change = replace_rollups::<T>(*tier, columns, &days, &old, &files);
         table.commit(&TableChange { operation: TableOperation::Optimize, ..change }).await?;
+        Ok(())
     }
 }
 
@@ -83,7 +110,7 @@ async fn join_into<T: Table<Value: Bits>>(
     new: &mut NewFiles<T>,
     archive: &Archive,
     table: &DeltaTable,
-    days: &[&DaySet],
+    days: &[DaySet],
 ) -> Result<(), Failure> {
     let mut runs: Vec<(DayReader<T>, DayBuffer<T::Value>)> = Vec::new();
     let mut next = BinaryHeap::new();

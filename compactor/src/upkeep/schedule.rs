@@ -28,6 +28,7 @@ pub(crate) struct Schedule {
     archive: Archive,
     metrics: CompactorMetrics,
     stuck: ProblemHandle,
+    nearly_full: ProblemHandle,
     /// Replaces `config`, except in tests and simulations.
     stored: Option<StoredRetention>,
     config: Config,
@@ -52,6 +53,7 @@ impl Schedule {
             archive,
             metrics,
             stuck,
+            nearly_full: problems.handle(ProblemKind::ArchiveTableNearlyFull).logged(),
             stored,
             config,
             done_hour: None,
@@ -119,11 +121,15 @@ impl Schedule {
             // A bucket takes no disk of ours.
             let bytes_max = self.config.bytes_max.filter(|_| store.is_folder());
             let config = Config { bytes_max, ..self.config.clone() };
-            let upkeep = Upkeep::new(config, self.archive.clone(), self.metrics.clone());
+            let upkeep = Upkeep::new(config, self.archive.clone(), self.metrics.clone())
+                .reporting(self.nearly_full.clone());
             if let Some(skipped) = upkeep.until(Day::of(clock.now_ms())).clean_up().await? {
                 return Err(skipped);
             }
             self.is_claimed = false;
+        } else {
+            // The compactor that has claimed this clean-up reports what it finds.
+            self.nearly_full.clear();
         }
         Ok(())
     }

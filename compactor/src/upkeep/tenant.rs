@@ -39,6 +39,8 @@ pub(super) struct TenantUpkeep<'a> {
     pub(super) first: Day,
     /// Why the last damaged table was skipped.
     pub(super) skipped: &'a Mutex<Option<Failure>>,
+    /// Lets one tenant at a time delete series. That runs on the compactor's main thread, so more would only hold turns.
+    pub(super) deleting_series: &'a tokio::sync::Mutex<()>,
 }
 
 /// A table whose days go some time.
@@ -84,7 +86,7 @@ impl TenantUpkeep<'_> {
                         "deleted samples that exceeded their retention"
                     );
                 }
-                Ok(table.table.clean_up().await.map(drop)?)
+                Ok(Box::pin(table.table.clean_up()).await.map(drop)?)
             };
             self.go_on_after(&table, deleted.await)?;
         }
@@ -182,7 +184,9 @@ impl TenantUpkeep<'_> {
             if set.has_any(&self.held_days().await?) {
                 break;
             }
+            let deleting = self.deleting_series.lock().await;
             let rest = Box::pin(rest_of::<T>(self.archive, table, &snapshot, &set, &kept)).await?;
+            drop(deleting);
             // That may have taken minutes.
             if set.has_any(&self.held_days().await?) {
                 break;

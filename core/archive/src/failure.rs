@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use model::{Day, Failure, FailureKind, TenantId};
 
-/// The most bytes of labels that are selected at a time.
+/// The most bytes of labels in a list, or in a selection that no query is charged for.
 pub(crate) const SELECTED_BYTES_MAX: usize = 1 << 30;
 
 /// A day of the tenant could not be merged.

@@ -32,6 +32,8 @@ pub(crate) struct FileId(u128);
 pub(crate) enum FilePart {
     /// The parsed footer and page index.
     Footer,
+    /// The label names and metric names.
+    Names,
     /// The series of a row group, by its number.
     Index(usize),
     /// The rows of one series. `columns` has a bit for each optional column that was read.

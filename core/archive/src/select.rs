@@ -10,8 +10,9 @@
 //!                                                          row_cache     recently read rows stay in memory
 //!
 //!  complete   whether some days have lost samples          completeness
-//!  within     only a shard of the series                   series_range
+//!  search     the same files, a range of series at a time  search, series_range, series_subset
 //!  look_up    whether it has the samples of a write        lookup
+//!  preload    logs and footers, ahead of queries           preload
 //!  preview    what a delete would remove                   preview
 //!  tier_days  which tiers a query can choose from          tier_days
 //!  version    what some days have                          version       tells whoever has kept an answer what is new
@@ -27,23 +28,27 @@
 //! - Nothing is decoded on the runtime's own threads.
 //!
 //! # Limits
-//! What is kept in memory has the bound that [`ArchiveReader::new`] is given. A query holds the labels of its series, a
-//! gigabyte at most and within its [`SelectionLimit`], and the samples of the series that it reads at a time, which the caller chooses.
+//! The cache stays within the size passed to [`ArchiveReader::new`]. The series of a [`SeriesSearch`] are charged to
+//! the [`SelectionLimit`] that its caller passes. Other selections and lists take at most 1 GiB. The caller chooses how many series'
+//! samples are read at a time.
 
 mod catalog;
 mod completeness;
 mod deleted;
 mod labels;
 mod lookup;
+mod preload;
 mod preview;
 mod rolled;
 mod row_cache;
 mod row_groups;
 mod rows;
 mod samples;
+mod search;
 mod selection;
 mod series_index;
 mod series_range;
+mod series_subset;
 mod snapshot;
 mod tier_days;
 mod timeline;
@@ -52,10 +57,12 @@ mod version;
 pub use catalog::{CatalogProgress, FOLDER_TABLE_MS};
 pub use lookup::{Presence, SoughtSample, SoughtSeries, SoughtValue};
 pub use preview::TierPreview;
-pub use rolled::{RolledPage, RolledSelection, RollupReader, Stretch};
+pub use rolled::{RolledPage, RolledSearch, RolledSelection, RollupReader, Stretch};
 pub use samples::{ArchivedSamples, ReadCost, SamplePage, SampleReader};
+pub use search::SeriesSearch;
 pub use selection::{ArchivedSeries, SelectionLimit};
 pub use series_range::SeriesRange;
+pub use series_subset::{Selected, SeriesSubset};
 pub use snapshot::{ArchiveReader, ArchiveSnapshot};
 pub use tier_days::{TIER_PROBE_LABEL, TierDays};
 pub use timeline::{DaySpan, TierTimeline};

@@ -20,7 +20,7 @@ use model::{Clock, Day, TenantId, Tier};
 use object_store::path::{Path, PathPart};
 
 use crate::delta::{DataFile, DeltaError, DeltaTable, FileStatistics, TableSnapshot};
-use crate::raw::{FileContents, FileTail, Histograms, SampleTable};
+use crate::raw::{FileContents, FileTail, Histograms, SampleTable, StoredNames};
 use crate::store::ArchiveStore;
 
 const TENANTS: &str = "tenants";
@@ -36,6 +36,8 @@ pub const MONTH_COLUMN: &str = "month";
 
 /// The log's tag for a file's tail: its length, and its checksum.
 const TAIL_TAG: &str = "varve.tail";
+/// The log's tag for a file's label names and metric names: their length, and their checksum.
+const NAMES_TAG: &str = "varve.names";
 /// The log's tag for how many samples a file has.
 const SAMPLES_TAG: &str = "varve.samples";
 
@@ -171,9 +173,18 @@ pub fn day_of(file: &DataFile) -> Option<Day> {
 /// What the log says of a file's tail, by which it is opened.
 #[must_use]
 pub fn tail_of(file: &DataFile) -> Option<FileTail> {
-    let (tail_bytes, crc32c) = file.tags.get(TAIL_TAG)?.split_once(' ')?;
-    let crc32c = u32::from_str_radix(crc32c, 16).ok()?;
-    Some(FileTail { file_bytes: file.bytes, tail_bytes: tail_bytes.parse().ok()?, crc32c })
+    let (tail_bytes, crc32c) = length_and_checksum(file, TAIL_TAG)?;
+    Some(FileTail { file_bytes: file.bytes, tail_bytes, crc32c })
+}
+
+/// The length and checksum of the names that a file stores, from its tag in the log.
+pub(crate) fn names_of(file: &DataFile) -> Option<StoredNames> {
+    length_and_checksum(file, NAMES_TAG).map(|(bytes, crc32c)| StoredNames { bytes, crc32c })
+}
+
+fn length_and_checksum(file: &DataFile, tag: &str) -> Option<(u64, u32)> {
+    let (bytes, crc32c) = file.tags.get(tag)?.split_once(' ')?;
+    Some((bytes.parse().ok()?, u32::from_str_radix(crc32c, 16).ok()?))
 }
 
 /// How many samples a file has, staleness markers among them; or its rollups come from, without markers.
@@ -193,16 +204,20 @@ pub fn data_file(
     let Partition { column, first } = partition.into();
     let FileTail { file_bytes, tail_bytes, crc32c } = contents.tail;
     let (least, greatest) = &contents.metrics;
+    let mut tags = BTreeMap::from([
+        (TAIL_TAG.to_owned(), format!("{tail_bytes} {crc32c:08x}")),
+        (SAMPLES_TAG.to_owned(), contents.samples.to_string()),
+    ]);
+    if let Some(StoredNames { bytes, crc32c }) = contents.names {
+        tags.insert(NAMES_TAG.to_owned(), format!("{bytes} {crc32c:08x}"));
+    }
     DataFile {
         path,
         partition: BTreeMap::from([(column.to_owned(), first.to_string())]),
         bytes: file_bytes,
         written_ms,
         statistics: FileStatistics::new(contents.rows, least, greatest),
-        tags: BTreeMap::from([
-            (TAIL_TAG.to_owned(), format!("{tail_bytes} {crc32c:08x}")),
-            (SAMPLES_TAG.to_owned(), contents.samples.to_string()),
-        ]),
+        tags,
     }
 }
 
@@ -242,10 +257,12 @@ mod tests {
     fn the_log_says_how_a_file_is_opened() {
         let tail = FileTail { file_bytes: 2_732, tail_bytes: 1_868, crc32c: 0x00ab_cdef };
         let metrics = ("go".to_owned(), "up".to_owned());
-        let contents = FileContents { tail, series: 2, rows: 3, samples: 4, metrics };
+        let names = Some(StoredNames { bytes: 90, crc32c: 0xfe });
+        let contents = FileContents { tail, series: 2, rows: 3, samples: 4, metrics, names };
         let file = data_file(Path::from("day=2026-11-22/1.parquet"), Day(20_779), &contents, 5);
         assert_eq!((day_of(&file), tail_of(&file)), (Some(Day(20_779)), Some(tail)));
         assert_eq!(file.tags["varve.tail"], "1868 00abcdef");
+        assert_eq!((&*file.tags["varve.names"], names_of(&file)), ("90 000000fe", names));
         assert_eq!((file.bytes, file.written_ms, file.statistics.rows), (2_732, 5, 3));
         let month = Partition::of(Tier::OneDay, Day(20_779));
         assert_eq!(month.to_string(), "month=2026-11-01");

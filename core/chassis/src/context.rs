@@ -28,7 +28,7 @@ pub struct Context {
     pub tasks: Tasks,
     /// What is wrong with this process right now.
     pub problems: Problems,
-    /// What the roles of this process must take into account right now.
+    /// The conditions that the roles of this process must take into account right now.
     pub conditions: ProcessConditions,
     /// Whether other processes should take its rule groups and scrape targets. The health check sets it.
     pub is_unfit: Arc<AtomicBool>,

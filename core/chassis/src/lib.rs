@@ -50,6 +50,7 @@ pub mod readiness;
 pub mod request;
 pub mod routes;
 pub mod server;
+pub mod sizing;
 pub mod status;
 pub mod task;
 pub mod telemetry;

@@ -29,7 +29,7 @@ const QUERY_STEP_BYTES: usize = 4 << 20;
 const UNTOUCHED_BYTES_MAX: usize = 256 << 20;
 
 /// The default limit of writes, in percent of what the process may use.
-const LIMIT_PERCENT: u64 = 85;
+pub(crate) const LIMIT_PERCENT: u64 = 85;
 
 /// The ceiling of queries, in percent of what the process may use.
 const QUERY_CEILING_PERCENT: u64 = 92;

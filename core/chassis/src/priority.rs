@@ -27,7 +27,7 @@ thread_local! {
 
 /// Does `work` with a low priority, and blocks until it is done. That costs a new thread. Call it inside the runtime.
 ///
-/// The work MUST NOT start threads, nor [blocking] work: these would inherit its priority.
+/// The work MUST NOT start [blocking] work, nor threads that outlive it: these would inherit its priority.
 pub fn run_low<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     if is_low() || blocking::is_in_turn() {
         return work();

@@ -43,6 +43,8 @@ pub enum ProblemKind {
     ArchiveIncomplete,
     /// Another live cluster with the same id uses the archive.
     ArchiveContested,
+    /// A table of the archive is near its limit of files.
+    ArchiveTableNearlyFull,
     /// What has expired cannot be deleted.
     RetentionStuck,
     /// A shorter retention is pending, or a longer setting of another process overrules it.
@@ -137,6 +139,7 @@ impl ProblemKind {
         Self::ArchivePaused,
         Self::ArchiveIncomplete,
         Self::ArchiveContested,
+        Self::ArchiveTableNearlyFull,
         Self::RetentionStuck,
         Self::RetentionShortened,
         Self::NotificationsUndelivered,
@@ -186,6 +189,7 @@ impl ProblemKind {
             Self::ArchivePaused => "archive_paused",
             Self::ArchiveIncomplete => "archive_incomplete",
             Self::ArchiveContested => "archive_contested",
+            Self::ArchiveTableNearlyFull => "archive_table_nearly_full",
             Self::RetentionStuck => "retention_stuck",
             Self::RetentionShortened => "retention_shortened",
             Self::NotificationsUndelivered => "notifications_undelivered",

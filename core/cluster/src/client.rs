@@ -161,7 +161,7 @@ pub trait IngesterReader: Debug + Send + Sync + 'static {
     }
 
     /// Labels of the series that satisfy any of the matcher sets and have samples in `range`.
-    /// Sorted, each once, at most `limit` (0 for no limit).
+    /// Sorted, each once. If there are more than `limit` (0 for no limit), they are any `limit` of these.
     ///
     /// # Errors
     /// As [`IngesterReader::run`].

@@ -58,7 +58,7 @@ impl BenchHead {
     /// A checkpoint of everything that changed since the last one that was written.
     fn checkpoint(&self) -> StateBatch {
         let mut batch = self.store.batch();
-        self.head.checkpoint(&mut batch);
+        self.head.checkpoint(&mut batch).complete(&mut batch).expect("memory takes it");
         batch
     }
 }

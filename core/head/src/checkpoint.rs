@@ -14,16 +14,19 @@
 //!            state_id │ ffffffff │ key     a record that is kept beside samples
 //! ```
 //!
+//! Commands wait only while the small records are encoded. Those of series are encoded afterwards, from
+//! [shared pages](crate::shared_series).
+//!
 //! The records are described byte by byte in `docs/internals/formats/head.md`.
 
 pub(crate) mod page_records;
 pub(crate) mod restore;
+mod series_records;
 mod side_pages;
 
 use model::closed_days::ClosedDays;
 use model::storage::{Column, StateBatch};
 
-use crate::pages::Page;
 use crate::record::RecordWriter;
 use crate::split::Ownership;
 use crate::state::State;
@@ -75,16 +78,14 @@ pub(crate) fn family_key(state_id: u64, tenant: u32, family: &str) -> Vec<u8> {
 }
 
 impl State {
-    /// Puts every record that changed after what is on disk.
+    /// Puts the records that have changed since the last durable checkpoint, except those of series.
     pub(crate) fn put_changes(&self, state_id: u64, batch: &mut StateBatch) {
         let mut record = RecordWriter::default();
         self.put_state(state_id, batch, &mut record);
         self.put_reuse(state_id, batch, &mut record);
         self.deletes.put_changes(self.progress.durable, state_id, batch, &mut record);
         self.put_symbols(state_id, batch, &mut record);
-        self.put_series(state_id, batch, &mut record);
-        self.put_pages(state_id, batch, &mut record);
-        self.put_side_pages(state_id, batch, &mut record);
+        self.put_exemplars(state_id, batch, &mut record);
         self.put_metadata(state_id, batch, &mut record);
         self.records.put_changes(self.progress.durable, state_id, batch, &mut record);
         self.put_forwarding(state_id, batch, &mut record);
@@ -149,73 +150,6 @@ impl State {
             }
             batch.put(Column::Symbols, &kind_key(state_id, PAIRS, page), record.finish());
         }
-    }
-
-    fn put_series(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
-        for number in self.series_dirty.since(self.progress.durable) {
-            let key = page_key(state_id, number);
-            let Some(page) = self.pages.page(number) else {
-                batch.delete(Column::Series, &key);
-                batch.delete(Column::Pages, &key);
-                continue;
-            };
-            record.start();
-            for (series, at) in page.refs(number) {
-                let pairs = page.pairs(at);
-                record.uvarint(u64::from(series)).u64(page.series(at).fingerprint);
-                record.uvarint(pairs.len() as u64);
-                for pair in pairs {
-                    record.uvarint(u64::from(*pair));
-                }
-            }
-            batch.put(Column::Series, &key, record.finish());
-            // `put_pages` writes those with new samples. They are the largest records, so none is written twice.
-            if page.changed <= self.progress.durable {
-                self.put_page(state_id, number, page, batch, record);
-            }
-        }
-    }
-
-    fn put_pages(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
-        for (number, page) in self.pages.iter() {
-            if page.changed > self.progress.durable {
-                self.put_page(state_id, number, page, batch, record);
-            }
-        }
-    }
-
-    fn put_page(
-        &self,
-        state_id: u64,
-        number: u32,
-        page: &Page,
-        batch: &mut StateBatch,
-        record: &mut RecordWriter,
-    ) {
-        record.start();
-        let mut before_ms = 0_i64;
-        for (series, at) in page.refs(number) {
-            let open = page.open(at);
-            let (state, (whole, rest)) = (open.state(), open.body());
-            record
-                .varint(state.last_ms.wrapping_sub(before_ms))
-                .u64(state.last_bits)
-                .uvarint(state.delta_ms)
-                .u16(state.body_bits)
-                .u8(u8::try_from(state.samples).unwrap_or(u8::MAX))
-                .u8(state.leading)
-                .u8(state.trailing)
-                .varint(i64::from(page.series(at).first_hour))
-                .raw(whole)
-                .raw(&rest);
-            before_ms = state.last_ms;
-            let late = self.late.of(series);
-            record.uvarint(late.len() as u64);
-            for sample in late {
-                record.i64(sample.t).u64(sample.bits);
-            }
-        }
-        batch.put(Column::Pages, &page_key(state_id, number), record.finish());
     }
 
     fn put_metadata(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {

@@ -6,22 +6,19 @@
 //! store yet, and how samples are encoded, which another version may do better. The sealed chunks themselves have
 //! checksums of their own.
 //!
-//! A command of the log asks for it, so that each replica takes it at the same entry. It walks everything, on a
-//! thread of its own, while reads go on and the partition's next entries wait: by estimate 0.6 µs a series, so 150 ms
-//! for a quarter of a million (the bench `head` has it beside the checkpoint, which costs more and comes every
-//! minute). A hash that is kept along with each sample would cost every write something, and would not notice what
-//! changes without one. Only an evicted page keeps its hash, and is not read.
-
-use std::collections::BTreeSet;
+//! A log command requests it, so that each replica takes it at the same entry. It reads all open chunks, from
+//! [shared pages](crate::shared_series) and beside later commands. Updating a hash with each sample would slow every write,
+//! and miss changes that no sample causes. Only an evicted page keeps its hash, and is not read.
 
 use model::TimestampMs;
 use model::chunk::{XorChunk, xor};
 use model::closed_days::ClosedDays;
 use model::storage::StorageError;
-use xxhash_rust::xxh3::Xxh3Default;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 use crate::pages::Page;
 use crate::record::RecordWriter;
+use crate::shared_series::SharedSeries;
 use crate::state::{State, StoreView};
 
 /// What is hashed, in which order, and how commands arrive at it. A replica that goes by another rule takes no
@@ -37,36 +34,65 @@ pub struct StateDigest {
     pub hash: u64,
 }
 
-impl State {
+/// A state as of one entry, in the order in which its parts are hashed.
+#[derive(Debug)]
+pub(crate) struct DigestInput {
+    before_series: Vec<u8>,
+    /// The sum of the hashes of evicted pages.
+    evicted: u64,
+    series: SharedSeries,
+    after_series: Vec<u8>,
+}
+
+impl DigestInput {
     /// Equal for equal logical states.
-    pub(crate) fn digest(&self) -> u64 {
+    pub(crate) fn hash(self) -> u64 {
+        let SharedSeries { pages, late, mut side } = self.series;
         let mut hash = Xxh3Default::new();
-        self.hash_counters(&mut hash);
-        self.hash_ownership(&mut hash);
-        self.hash_closed(&mut hash);
-        let in_memory = self.pages.iter().map(|(number, page)| hash_page(number, page));
-        let pages = in_memory.chain(self.evicted.iter().map(|page| page.hash()));
-        // A sum, so that it does not matter which of them are evicted.
-        update(&mut hash, [pages.fold(0, u64::wrapping_add)]);
-        for (series, late) in self.late.range(0..u32::MAX) {
+        hash.update(&self.before_series);
+        // A sum, so that it does not matter which pages are evicted.
+        let in_memory = pages.into_iter().map(|(number, page)| hash_page(number, &page));
+        update(&mut hash, [in_memory.fold(self.evicted, u64::wrapping_add)]);
+        for (series, late) in late.range(0..u32::MAX) {
             update(&mut hash, [u64::from(series), late.len() as u64]);
             for sample in late {
                 update(&mut hash, [sample.t.cast_unsigned(), sample.bits]);
             }
         }
-        self.hash_side_records(&mut hash);
-        self.hash_metadata(&mut hash);
-        self.hash_records(&mut hash);
-        hash.update(&self.forwarding_digest());
-        hash.update(self.deletes.encode(&mut RecordWriter::default()).unwrap_or_default());
-        hash.update(self.reuse.encode(&mut RecordWriter::default()).unwrap_or_default());
+        let mut record = RecordWriter::default();
+        for series in side.series(0..u32::MAX) {
+            side.put_series(series, record.start());
+            hash.update(record.finish());
+            side.release_before(series);
+        }
+        hash.update(&self.after_series);
         hash.digest()
     }
+}
 
-    fn hash_counters(&self, hash: &mut Xxh3Default) {
+impl State {
+    /// Copies what the digest covers beside `series`, which must be all that are in memory now.
+    pub(crate) fn digest_input(&self, series: SharedSeries) -> DigestInput {
+        let mut before_series = Vec::new();
+        self.hash_counters(&mut before_series);
+        self.hash_ownership(&mut before_series);
+        self.hash_closed(&mut before_series);
+        let mut after_series = Vec::new();
+        self.hash_exemplars(&mut after_series);
+        self.hash_metadata(&mut after_series);
+        self.hash_records(&mut after_series);
+        let mut record = RecordWriter::default();
+        after_series.extend(self.forwarding_digest());
+        after_series.extend(self.deletes.encode(&mut record).unwrap_or_default());
+        after_series.extend(self.reuse.encode(&mut record).unwrap_or_default());
+        let evicted = self.evicted.iter().map(|page| page.hash()).fold(0, u64::wrapping_add);
+        DigestInput { before_series, evicted, series, after_series }
+    }
+
+    fn hash_counters(&self, input: &mut Vec<u8>) {
         let counters = &self.counters;
-        update(
-            hash,
+        put_numbers(
+            input,
             [
                 counters.applied,
                 u64::from(counters.next_ref),
@@ -77,87 +103,78 @@ impl State {
             ],
         );
         for (hour, window) in self.sealed.windows() {
-            update(hash, [i64::from(*hour).cast_unsigned(), window.late_chunks]);
+            put_numbers(input, [i64::from(*hour).cast_unsigned(), window.late_chunks]);
         }
     }
 
     /// What is closed, and what has come late for that. Nothing where nothing was ever closed, as in older versions.
-    fn hash_closed(&self, hash: &mut Xxh3Default) {
+    fn hash_closed(&self, input: &mut Vec<u8>) {
         if self.closed == ClosedDays::default() {
             return;
         }
         let mut days = Vec::new();
         self.closed.encode(&mut days);
-        put_bytes(hash, &days);
+        put_bytes(input, &days);
         for (hour, sealed_at) in self.sealed.closed.latecomers() {
-            update(hash, [i64::from(hour).cast_unsigned(), sealed_at]);
+            put_numbers(input, [i64::from(hour).cast_unsigned(), sealed_at]);
         }
     }
 
     /// Which region the partition has, and which it gives away. What of others is still on disk is up to each
     /// replica.
-    fn hash_ownership(&self, hash: &mut Xxh3Default) {
+    fn hash_ownership(&self, input: &mut Vec<u8>) {
         let ownership = &self.ownership;
         let (region, split) = ownership.encoded();
         let foreign_from = ownership.foreign_from_page.map_or(u64::MAX, u64::from);
-        update(hash, [ownership.epoch, ownership.split_entry(), foreign_from]);
-        put_bytes(hash, &region);
-        put_bytes(hash, &split);
+        put_numbers(input, [ownership.epoch, ownership.split_entry(), foreign_from]);
+        put_bytes(input, &region);
+        put_bytes(input, &split);
     }
 
-    /// Histograms and starts as checkpoints write them, and exemplars, whose slots each process gives by
-    /// itself.
-    fn hash_side_records(&self, hash: &mut Xxh3Default) {
-        let histograms = self.histograms.range(0..u32::MAX).map(|(series, _)| series);
-        let starts = self.starts.range(0..u32::MAX).map(|(series, _)| series);
-        let mut record = RecordWriter::default();
-        for series in histograms.chain(starts).collect::<BTreeSet<u32>>() {
-            record.start();
-            self.put_side_record(series, &mut record);
-            hash.update(record.finish());
-        }
-        hash.update(&self.exemplars.limit().to_le_bytes());
+    /// Leaves out their slots, which each process assigns by itself.
+    fn hash_exemplars(&self, input: &mut Vec<u8>) {
+        input.extend(self.exemplars.limit().to_le_bytes());
         for (tenant, series, exemplar) in self.exemplars.iter() {
             let timestamp_ms = exemplar.timestamp_ms.cast_unsigned();
             let place = [u64::from(tenant.0), u64::from(series), timestamp_ms];
-            update(hash, place);
-            hash.update(&exemplar.value.to_le_bytes());
-            put_bytes(hash, &exemplar.labels);
+            put_numbers(input, place);
+            input.extend(exemplar.value.to_le_bytes());
+            put_bytes(input, &exemplar.labels);
         }
     }
 
-    fn hash_metadata(&self, hash: &mut Xxh3Default) {
+    fn hash_metadata(&self, input: &mut Vec<u8>) {
         for ((tenant, name), family) in self.metadata.families() {
-            update(hash, [u64::from(tenant.0), u64::from(family.kind)]);
+            put_numbers(input, [u64::from(tenant.0), u64::from(family.kind)]);
             for text in [&**name, &family.help, &family.unit] {
-                put_bytes(hash, text.as_bytes());
+                put_bytes(input, text.as_bytes());
             }
         }
     }
 
     /// Nothing where there are none, as in older versions.
-    fn hash_records(&self, hash: &mut Xxh3Default) {
+    fn hash_records(&self, input: &mut Vec<u8>) {
         for record in self.records.map().below("") {
-            put_bytes(hash, record.key.as_bytes());
-            put_bytes(hash, &record.value);
-            update(hash, [record.revision]);
+            put_bytes(input, record.key.as_bytes());
+            put_bytes(input, &record.value);
+            put_numbers(input, [record.revision]);
         }
     }
 
-    /// As [`State::digest`], with the labels' texts: for tests, which may take their time.
-    pub(crate) fn digest_of_all(&self, store: &StoreView<'_>) -> Result<u64, StorageError> {
-        let mut hash = Xxh3Default::new();
-        update(&mut hash, [self.digest()]);
+    /// The digest together with the texts of all labels, for tests.
+    pub(crate) fn digest_of_all(&mut self, store: &StoreView<'_>) -> Result<u64, StorageError> {
+        let series = self.share_series(|_, _| true);
+        let mut input = self.digest_input(series).hash().to_le_bytes().to_vec();
         for number in self.next_pages(0, u32::MAX).0 {
             let Some(page) = self.read_any_page(number, store)? else { continue };
             for (name, value) in
                 page.refs(number).flat_map(|(_, at)| self.index.texts(page.pairs(at)))
             {
-                put_bytes(&mut hash, name.as_bytes());
-                put_bytes(&mut hash, value.as_bytes());
+                put_bytes(&mut input, name.as_bytes());
+                put_bytes(&mut input, value.as_bytes());
             }
         }
-        Ok(hash.digest())
+        Ok(xxh3_64(&input))
     }
 }
 
@@ -216,7 +233,11 @@ fn update<const N: usize>(hash: &mut Xxh3Default, numbers: [u64; N]) {
     hash.update(bytes.as_flattened());
 }
 
-fn put_bytes(hash: &mut Xxh3Default, bytes: &[u8]) {
-    hash.update(&(bytes.len() as u64).to_le_bytes());
-    hash.update(bytes);
+fn put_numbers<const N: usize>(input: &mut Vec<u8>, numbers: [u64; N]) {
+    input.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+}
+
+fn put_bytes(input: &mut Vec<u8>, bytes: &[u8]) {
+    put_numbers(input, [bytes.len() as u64]);
+    input.extend_from_slice(bytes);
 }

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use model::{TimeRange, TimestampMs};
+use parking_lot::RwLockWriteGuard;
 
 use crate::dirty_pages::{PAGE_LEN, refs_of};
 use crate::head::Head;
@@ -38,6 +39,9 @@ pub(crate) use page::EvictedPage;
 /// How much older than the partition's newest sample the newest one of a page is, at least, when it is evicted. Rules and
 /// instant queries hardly look back so far, and no series counts as active for so long.
 pub const IDLE_MS_MIN: i64 = 30 * 60_000;
+
+/// The number of pages that are evicted while commands wait.
+const STEP_PAGES: usize = 32;
 
 /// The pages of a partition that are evicted, by number.
 #[derive(Debug)]
@@ -139,9 +143,27 @@ impl Head {
     /// that must be sealed first.
     #[must_use]
     pub fn evict_now(&self, idle_ms: i64) -> Vec<u32> {
-        let mut state = self.state.write();
-        state.evict();
-        state.unsealed_idle_pages(idle_ms)
+        self.evict();
+        self.read().unsealed_idle_pages(idle_ms)
+    }
+
+    /// Evicts the pages that may be, a few at a time.
+    pub(crate) fn evict(&self) {
+        self.evict_in_steps(|| {});
+    }
+
+    /// As [`Head::evict`]. Tests run concurrent work in `between_steps`.
+    pub(crate) fn evict_in_steps(&self, mut between_steps: impl FnMut()) {
+        let numbers = self.read().evictable();
+        for step in numbers.chunks(STEP_PAGES) {
+            let mut state = self.state.write();
+            state.evict(step);
+            RwLockWriteGuard::unlock_fair(state);
+            between_steps();
+        }
+        if !numbers.is_empty() {
+            self.state.write().shrink_fingerprints();
+        }
     }
 }
 
@@ -179,24 +201,39 @@ impl State {
         (numbers, None)
     }
 
-    /// Evicts the pages that may be.
-    pub(crate) fn evict(&mut self) {
+    /// Evicts the pages that may be, in one step.
+    pub(crate) fn evict_all(&mut self) {
         let numbers = self.evictable();
+        if !numbers.is_empty() {
+            self.evict(&numbers);
+            self.shrink_fingerprints();
+        }
+    }
+
+    /// Evicts those of these pages that still may be. The numbers ascend.
+    fn evict(&mut self, numbers: &[u32]) {
+        let mut numbers = numbers.to_vec();
+        numbers.retain(|number| {
+            self.pages.page(*number).is_some_and(|it| self.may_evict(*number, it))
+        });
+        self.exclude_exemplars(&mut numbers);
         let mut pages_of_pairs = Vec::new();
-        for number in &numbers {
-            let Some(page) = self.pages.page(*number) else { continue };
-            pages_of_pairs.extend(page.distinct_pairs().into_iter().map(|pair| (pair, *number)));
-            self.evicted.insert(EvictedPage::of(*number, page));
-            let Some(page) = self.pages.take(*number) else { continue };
-            for (series, at) in page.refs(*number) {
+        for number in numbers {
+            let Some(page) = self.pages.take(number) else { continue };
+            pages_of_pairs.extend(page.distinct_pairs().into_iter().map(|pair| (pair, number)));
+            self.evicted.insert(EvictedPage::of(number, &page));
+            for (series, at) in page.refs(number) {
                 self.leave(page.series(at).fingerprint, series);
             }
         }
         pages_of_pairs.sort_unstable();
-        let Self { index, evicted, by_fingerprint, pages, .. } = self;
-        index.evict(&pages_of_pairs, |series| evicted.page(series / PAGE_LEN).is_some());
-        // Not each time: as many new series come as go, and the table would grow again.
-        if !numbers.is_empty() && by_fingerprint.capacity() > 4 * by_fingerprint.len() {
+        self.index.evict(&pages_of_pairs);
+    }
+
+    /// Shrinks the table only if it is mostly empty. With churn, it would grow again at once.
+    fn shrink_fingerprints(&mut self) {
+        let Self { by_fingerprint, pages, .. } = self;
+        if by_fingerprint.capacity() > 4 * by_fingerprint.len() {
             by_fingerprint.shrink_to_fit(|series| pages.fingerprint(*series));
         }
     }
@@ -209,19 +246,27 @@ impl State {
     }
 
     fn evictable(&self) -> Vec<u32> {
-        let durable = self.progress.durable;
-        let pages = self.pages.iter().filter(|(number, page)| {
-            page.changed <= durable
-                && !self.series_dirty.has_changed(*number, durable)
-                && self.is_idle(*number, page, IDLE_MS_MIN)
-                && self.is_sealed(*number, page)
-        });
-        let mut numbers: Vec<u32> = pages.map(|(number, _)| number).collect();
-        if !numbers.is_empty() {
-            let with_exemplars: BTreeSet<u32> = self.pages_with_exemplars().collect();
-            numbers.retain(|number| !with_exemplars.contains(number));
-        }
+        let pages = self.pages.iter().filter(|(number, page)| self.may_evict(*number, page));
+        let mut numbers = pages.map(|(number, _)| number).collect();
+        self.exclude_exemplars(&mut numbers);
         numbers
+    }
+
+    /// Whether a page is idle, and the durable checkpoint has it as it is. Does not check for exemplars.
+    fn may_evict(&self, number: u32, page: &Page) -> bool {
+        let durable = self.progress.durable;
+        page.changed <= durable
+            && !self.series_dirty.has_changed(number, durable)
+            && self.is_idle(number, page, IDLE_MS_MIN)
+            && self.is_sealed(number, page)
+    }
+
+    fn exclude_exemplars(&self, numbers: &mut Vec<u32>) {
+        if !numbers.is_empty() {
+            let is_listed = |number: &u32| numbers.binary_search(number).is_ok();
+            let excluded: BTreeSet<u32> = self.pages_with_exemplars().filter(is_listed).collect();
+            numbers.retain(|number| !excluded.contains(number));
+        }
     }
 
     /// Pages with series that have exemplars; some more than once. They stay in memory, as exemplars do.

@@ -1,27 +1,26 @@
 //! One partition's head: the state behind its lock, and the state store beside it.
 
+mod machine;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use model::frame::FrameView;
-use model::machine::{Checkpointed, CommandLog, GroupId, Machine};
 use model::records::RecordMap;
-use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError};
+use model::storage::{StateStore, StorageError};
 use model::{Labels, PartitionId, Region, SeriesRef, TenantId, TimestampMs};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::blocks::CompactionLock;
 use crate::checkpoint::restore::{HeadError, LoadBudget};
-use crate::command;
 use crate::digest::StateDigest;
 use crate::evicted::PairReader;
 use crate::extent::{AtomicExtent, Extent};
 use crate::new_series::{ReachedLimit, SeriesLimits};
-use crate::reply::HeadReply;
-use crate::sealed_chunks::ChunkKey;
 use crate::split::Ownership;
-use crate::state::{ApplyError, State, StoreView};
+use crate::state::{State, StoreView};
+use machine::Deferred;
 
 /// One partition's head.
 #[derive(Debug)]
@@ -35,8 +34,10 @@ pub struct Head {
     /// Each running scan holds a clone, taken under the state's lock.
     pub(crate) scans: Arc<()>,
     extent: AtomicExtent,
-    /// What the log has last asked for. No part of the state: a restart begins without one.
-    digest: Mutex<Option<StateDigest>>,
+    /// The newest digest that has been computed. It is not stored, so a restart begins without one.
+    digest: Arc<Mutex<Option<StateDigest>>>,
+    /// The background work that the last command has left.
+    deferred: Mutex<Option<Deferred>>,
     /// A read has found stored bytes that are not what was written.
     is_damaged: AtomicBool,
     /// Why a command could not be applied.
@@ -92,20 +93,18 @@ impl Head {
         let is_damaged = AtomicBool::new(false);
         let view = StoreView { store: &*store, state_id, is_damaged: &is_damaged };
         let state = State::restore(partition, &view, budget.as_deref())?;
-        let (extent, digest) = (AtomicExtent::new(&state), Mutex::default());
-        let (state_id, state) = (AtomicU64::new(state_id), RwLock::new(state));
-        let (failure, compaction) = (OnceLock::new(), CompactionLock::default());
         Ok(Self {
             partition,
-            state_id,
+            state_id: AtomicU64::new(state_id),
             store,
-            state,
-            compaction,
+            extent: AtomicExtent::new(&state),
+            state: RwLock::new(state),
+            compaction: CompactionLock::default(),
             scans: Arc::default(),
-            extent,
-            digest,
+            digest: Arc::default(),
+            deferred: Mutex::default(),
             is_damaged,
-            failure,
+            failure: OnceLock::new(),
             budget,
             has_lacked_memory: AtomicBool::new(false),
         })
@@ -286,140 +285,9 @@ impl Head {
         self.has_lacked_memory.load(Ordering::Relaxed)
     }
 
-    /// The digest that was last taken.
+    /// The newest digest. It is computed in the background, so it appears some time after its command.
     #[must_use]
     pub fn last_digest(&self) -> Option<StateDigest> {
         *self.digest.lock()
-    }
-
-    /// Deletes the windows that a durable checkpoint no longer has. Tests run concurrent work in `before_delete`.
-    pub(crate) fn finish_checkpoint(
-        &self,
-        checkpointed: Checkpointed,
-        before_delete: impl FnOnce(),
-    ) {
-        let mut state = self.state.write();
-        let gone = state.end_epoch(checkpointed);
-        state.evict();
-        let Some(hours) = gone else { return };
-        let [from, to] = [hours.start, hours.end].map(|hour| ChunkKey::first(hour, 0));
-        let (from, to) = (from.encode(self.state_id()), to.encode(self.state_id()));
-        // The store flushes, and unlinks a file for each window. That can take seconds, so only a readmission waits for it.
-        let deleting = Arc::clone(&state.deleting);
-        let _deleting = deleting.lock();
-        drop(state);
-        before_delete();
-        if let Err(error) = self.store.delete_range(Column::Chunks, &from, &to) {
-            let partition = self.partition.0;
-            tracing::error!(partition, %error, "dropped windows remain on disk until a restart");
-        }
-    }
-}
-
-impl Machine for Head {
-    type Reply = HeadReply;
-
-    fn apply(&self, index: u64, command: &[u8]) -> Self::Reply {
-        let (applied, spill) = {
-            let mut state = self.state.write();
-            state.is_applying = true;
-            let applied = state.apply(index, command, &self.store());
-            state.is_applying = false;
-            self.extent.follow(&state);
-            (applied, state.sealed.take_full_spill())
-        };
-        let reply = applied.unwrap_or_else(|error| {
-            match error {
-                ApplyError::Storage(error) => _ = self.failure.set(error),
-                ApplyError::Command(error) => {
-                    let (partition, reason) = (self.partition.0, &error.to_string());
-                    self.store.keep_poisoned(&PoisonedEntry { partition, index, command, reason });
-                }
-            }
-            HeadReply::default()
-        });
-        if let Some(chunks) = spill {
-            self.spill(&chunks);
-        }
-        if command::asks_for_digest(command) {
-            // Nobody else applies anything meanwhile.
-            let hash = self.read().digest();
-            *self.digest.lock() = Some(StateDigest { index, hash });
-        }
-        reply
-    }
-
-    fn failure(&self) -> Option<&StorageError> {
-        self.failure.get()
-    }
-
-    fn is_long(&self, command: &[u8]) -> bool {
-        command::is_long(command)
-    }
-
-    fn needs_checkpoint(&self, command: &[u8]) -> bool {
-        command::is_purge(command) && self.read().purge_needs_checkpoint()
-    }
-
-    fn uncommitted_max(&self, command: &[u8]) -> Option<usize> {
-        command::has_frames(command).then_some(command::FRAME_COMMANDS_IN_FLIGHT_MAX)
-    }
-
-    fn has_all_of(&self, group: GroupId) -> bool {
-        // Asked for every entry: only a replica that listens elsewhere has to look any further.
-        if group.partition == self.partition.0 {
-            return false;
-        }
-        let state = self.read();
-        state.ownership.split_to(self.partition).is_some_and(|current| {
-            // A later state came as a whole, with entries that are not for this partition.
-            current.entry == state.counters.applied
-                && current.split.replicas.iter().any(|replica| replica.id == group.replica)
-        })
-    }
-
-    fn keep_commands(&self, log: &dyn CommandLog) -> Result<(), StorageError> {
-        self.keep(log)
-    }
-
-    fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
-        // What is written before the batch becomes durable with it, at the latest.
-        let spill = self.state.write().sealed.take_spill(0);
-        if let Some(chunks) = spill {
-            self.spill(&chunks);
-        }
-        let state = self.read();
-        // Records are about as large as what they are made from.
-        batch.reserve(state.pages.heap_bytes());
-        state.sealed.put_unstored(self.state_id(), batch);
-        state.put_changes(self.state_id(), batch);
-        drop(state);
-        self.state.write().begin_epoch()
-    }
-
-    fn checkpoint_done(&self, checkpointed: Checkpointed) {
-        self.finish_checkpoint(checkpointed, || {});
-    }
-
-    fn reload(&self, state_id: u64) -> Result<(), StorageError> {
-        /// A partition is in memory twice while it is reloaded, so the heads of a process take turns.
-        static RELOADING: Mutex<()> = Mutex::new(());
-        let _turn = RELOADING.lock();
-        let read = State::restore(self.partition, &self.store_as(state_id), self.budget.as_deref());
-        let lacks_memory = matches!(read, Err(HeadError::Storage(StorageError::NoMemory)));
-        self.has_lacked_memory.store(lacks_memory, Ordering::Relaxed);
-        let new = read.map_err(|error| match error {
-            HeadError::Storage(error) => error,
-            HeadError::Damaged { .. } => StorageError::Damaged {
-                what: format!("the checkpoint that partition {} received", self.partition.0),
-                reason: error.to_string(),
-            },
-        })?;
-        let mut state = self.state.write();
-        self.state_id.store(state_id, Ordering::Relaxed);
-        self.extent.follow(&new);
-        *state = new;
-        *self.digest.lock() = None;
-        Ok(())
     }
 }

@@ -41,7 +41,7 @@ pub struct HistogramSample {
 }
 
 /// The histograms of one series.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct SeriesHistograms {
     open: HistogramChunk,
     /// The first timestamp in the open chunk.
@@ -137,6 +137,14 @@ impl SeriesHistograms {
         seal_late(series, &late, index, sealed);
     }
 
+    fn has_open_before(&self, before_ms: TimestampMs) -> bool {
+        self.open.samples() > 0 && self.first_ms < before_ms
+    }
+
+    fn has_late_before(&self, before_ms: TimestampMs) -> bool {
+        self.late.first().is_some_and(|sample| sample.t < before_ms)
+    }
+
     fn is_full(&self) -> bool {
         self.open.samples() >= SAMPLES_MAX || self.open.bytes().len() >= OPEN_BYTES
     }
@@ -166,6 +174,11 @@ impl Histograms {
     /// The histograms of some series, ascending by ref.
     pub(crate) fn range(&self, refs: Range<u32>) -> impl Iterator<Item = (u32, &SeriesHistograms)> {
         self.series.range(refs)
+    }
+
+    /// The current histograms, which later changes do not affect.
+    pub(crate) fn share(&mut self) -> RefMap<SeriesHistograms> {
+        self.series.share()
     }
 
     /// Takes a series' histograms from a checkpoint.
@@ -263,10 +276,8 @@ impl Histograms {
         is_idle: impl Fn(u32) -> bool,
     ) {
         let dirty = &mut self.dirty;
-        self.series.retain(|series, own| {
-            if !is_idle(series) {
-                return true;
-            }
+        let is_affected = |series, _: &_| is_idle(series);
+        self.series.update(is_affected, |series, own| {
             spiller.relieve(sealed);
             dirty.mark(series);
             own.seal_open(series, index, sealed);
@@ -284,16 +295,16 @@ impl Histograms {
         spiller: &mut Spiller<'_>,
     ) {
         let dirty = &mut self.dirty;
-        self.series.retain(|series, own| {
+        let is_affected = |_, own: &SeriesHistograms| {
+            own.has_open_before(before_ms) || own.has_late_before(before_ms) || own.is_empty()
+        };
+        self.series.update(is_affected, |series, own| {
             spiller.relieve(sealed);
-            let is_open_older = own.open.samples() > 0 && own.first_ms < before_ms;
-            if is_open_older {
+            dirty.mark(series);
+            if own.has_open_before(before_ms) {
                 own.seal_open(series, index, sealed);
             }
-            if is_open_older || own.late.first().is_some_and(|sample| sample.t < before_ms) {
-                dirty.mark(series);
-                own.seal_late(series, before_ms, index, sealed);
-            }
+            own.seal_late(series, before_ms, index, sealed);
             !own.is_empty()
         });
     }
@@ -301,12 +312,11 @@ impl Histograms {
     /// Forgets late samples before `before_ms`.
     pub(crate) fn drop_before(&mut self, before_ms: TimestampMs) {
         let dirty = &mut self.dirty;
-        self.series.retain(|series, own| {
-            let dropped = own.late.partition_point(|sample| sample.t < before_ms);
-            if dropped > 0 {
-                own.late.drain(..dropped);
-                dirty.mark(series);
-            }
+        let is_affected =
+            |_, own: &SeriesHistograms| own.has_late_before(before_ms) || own.is_empty();
+        self.series.update(is_affected, |series, own| {
+            dirty.mark(series);
+            own.late.retain(|sample| sample.t >= before_ms);
             !own.is_empty()
         });
     }

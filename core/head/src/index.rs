@@ -20,7 +20,7 @@ use hashbrown::HashTable;
 use model::prefetch::{prefetch, probe};
 use model::{Labels, TenantId};
 
-use crate::dirty_pages::DirtyPages;
+use crate::dirty_pages::{DirtyPages, refs_of};
 use crate::index::postings::Postings;
 use crate::index::symbols::{Symbol, Symbols};
 
@@ -296,16 +296,16 @@ impl Index {
     }
 
     /// Lists pages that are evicted instead of their series. `pages` are pairs with a page that has each, sorted.
-    pub(crate) fn evict(&mut self, pages: &[(u32, u32)], is_evicted: impl Fn(u32) -> bool) {
+    pub(crate) fn evict(&mut self, pages: &[(u32, u32)]) {
         self.for_each_pair(pages, |pair, pages| {
-            pair.postings.retain(|series| !is_evicted(series));
+            pair.postings.remove_ranges(pages.iter().copied().map(refs_of));
             pair.evicted.merge(pages);
         });
     }
 
     /// Lists series whose refs may be lower than others: their pages are loaded, or reused. `series` are pairs with a series that has each, sorted.
     pub(crate) fn load(&mut self, series: &[(u32, u32)]) {
-        self.for_each_pair(series, |pair, series| pair.postings.merge(series));
+        self.for_each_pair(series, |pair, series| pair.postings.insert(series));
     }
 
     /// Lists only those pages any more that are evicted, and forgets what nothing uses then.

@@ -4,11 +4,10 @@
 //! 32 have gathered, which are then sealed as chunks of their own, one a window, and merged with
 //! the others when they are read. What has a timestamp already never gets here.
 
-use std::collections::BTreeMap;
-
 use model::TimestampMs;
 use model::chunk::XorChunk;
 
+use crate::ref_map::RefMap;
 use crate::sealed_chunks::{
     ChunkContent, ChunkKey, ChunkKind, ChunkOrigin, SealedChunks, window_hour,
 };
@@ -29,13 +28,13 @@ pub(crate) struct LateSample {
 /// Late samples by ref, each list ascending by timestamp.
 #[derive(Debug, Default)]
 pub(crate) struct LateSamples {
-    buffers: BTreeMap<u32, Vec<LateSample>>,
+    buffers: RefMap<Vec<LateSample>>,
 }
 
 impl LateSamples {
     /// The late samples of a series.
     pub(crate) fn of(&self, series: u32) -> &[LateSample] {
-        self.buffers.get(&series).map_or(&[], Vec::as_slice)
+        self.buffers.get(series).map_or(&[], Vec::as_slice)
     }
 
     /// Late samples of the series `from..to`, ascending by ref.
@@ -43,7 +42,12 @@ impl LateSamples {
         &self,
         refs: std::ops::Range<u32>,
     ) -> impl Iterator<Item = (u32, &[LateSample])> {
-        self.buffers.range(refs).map(|(series, late)| (*series, late.as_slice()))
+        self.buffers.range(refs).map(|(series, late)| (series, late.as_slice()))
+    }
+
+    /// The current late samples, which later changes do not affect.
+    pub(crate) fn share(&mut self) -> RefMap<Vec<LateSample>> {
+        self.buffers.share()
     }
 
     /// The bits of the sample at `t`, if there is one.
@@ -61,18 +65,18 @@ impl LateSamples {
         sealed: &mut SealedChunks,
         starts: &mut StartTimestamps,
     ) {
-        let late = self.buffers.entry(series).or_default();
+        let late = self.buffers.get_or_default(series);
         let at = late.partition_point(|other| other.t < sample.t);
         late.insert(at, sample);
         if late.len() >= BUFFER_SAMPLES {
             seal(series, late, &starts.seal_late(series, TimestampMs::MAX), index, sealed);
-            self.buffers.remove(&series);
+            self.buffers.remove(series);
         }
     }
 
     /// Takes a series' samples from a checkpoint.
     pub(crate) fn restore(&mut self, series: u32, late: Vec<LateSample>) {
-        self.buffers.insert(series, late);
+        *self.buffers.get_or_default(series) = late;
     }
 
     /// Seals the buffers of series for which `is_idle` says yes, and returns these series.
@@ -83,12 +87,14 @@ impl LateSamples {
         starts: &mut StartTimestamps,
         is_idle: impl Fn(u32) -> bool,
     ) -> Vec<u32> {
-        let idle = self.buffers.extract_if(.., |series, _| is_idle(*series));
-        idle.map(|(series, late)| {
-            seal(series, &late, &starts.seal_late(series, TimestampMs::MAX), index, sealed);
-            series
-        })
-        .collect()
+        let mut changed = Vec::new();
+        let is_affected = |series, _: &_| is_idle(series);
+        self.buffers.update(is_affected, |series, late| {
+            changed.push(series);
+            seal(series, late, &starts.seal_late(series, TimestampMs::MAX), index, sealed);
+            false
+        });
+        changed
     }
 
     /// Seals the samples before `before_ms`, and returns the series that had some.
@@ -100,14 +106,12 @@ impl LateSamples {
         starts: &mut StartTimestamps,
     ) -> Vec<u32> {
         let mut changed = Vec::new();
-        self.buffers.retain(|series, late| {
+        let is_affected = |_, late: &Vec<_>| has_before(late, before_ms);
+        self.buffers.update(is_affected, |series, late| {
             let older = late.partition_point(|sample| sample.t < before_ms);
-            if older > 0 {
-                changed.push(*series);
-                let starts = starts.seal_late(*series, before_ms);
-                seal(*series, &late[..older], &starts, index, sealed);
-                late.drain(..older);
-            }
+            changed.push(series);
+            seal(series, &late[..older], &starts.seal_late(series, before_ms), index, sealed);
+            late.drain(..older);
             !late.is_empty()
         });
         changed
@@ -116,12 +120,10 @@ impl LateSamples {
     /// Forgets the samples before `before_ms`, and returns the series that had some.
     pub(crate) fn drop_before(&mut self, before_ms: TimestampMs) -> Vec<u32> {
         let mut changed = Vec::new();
-        self.buffers.retain(|series, late| {
-            let dropped = late.partition_point(|sample| sample.t < before_ms);
-            if dropped > 0 {
-                changed.push(*series);
-                late.drain(..dropped);
-            }
+        let is_affected = |_, late: &Vec<_>| has_before(late, before_ms);
+        self.buffers.update(is_affected, |series, late| {
+            changed.push(series);
+            late.retain(|sample| sample.t >= before_ms);
             !late.is_empty()
         });
         changed
@@ -129,14 +131,21 @@ impl LateSamples {
 
     /// Forgets all samples of some series, given in order of ref.
     pub(crate) fn remove(&mut self, dead: &[u32]) {
-        self.buffers.retain(|series, _| dead.binary_search(series).is_err());
+        for series in dead {
+            self.buffers.remove(*series);
+        }
     }
 
     /// Bytes on the heap.
     #[cfg(test)]
     pub(crate) fn heap_bytes(&self) -> usize {
-        self.buffers.values().map(|late| 64 + late.capacity() * size_of::<LateSample>()).sum()
+        let buffers = self.buffers.range(0..u32::MAX);
+        buffers.map(|(_, late)| 64 + late.capacity() * size_of::<LateSample>()).sum()
     }
+}
+
+fn has_before(late: &[LateSample], before_ms: TimestampMs) -> bool {
+    late.first().is_some_and(|sample| sample.t < before_ms)
 }
 
 /// Seals sorted samples with the starts that some of them have, one chunk a window.

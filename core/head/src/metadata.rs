@@ -96,21 +96,22 @@ impl Metadata {
         });
     }
 
-    /// A tenant's families, or one of them, ascending by name.
-    pub(crate) fn list(&self, tenant: TenantNumber, family: Option<&str>) -> Vec<FamilyMetadata> {
-        let first: FamilyKey = (tenant, family.unwrap_or_default().into());
+    /// A tenant's families from the name `first` on, ascending.
+    pub(crate) fn list(
+        &self,
+        tenant: TenantNumber,
+        first: &str,
+    ) -> impl Iterator<Item = FamilyMetadata> + use<'_> {
+        let first: FamilyKey = (tenant, first.into());
         self.families
             .range((Bound::Included(first), Bound::Unbounded))
-            .take_while(|((of, name), _)| {
-                *of == tenant && family.is_none_or(|wanted| **name == *wanted)
-            })
+            .take_while(move |((of, _), _)| *of == tenant)
             .map(|((_, name), family)| FamilyMetadata {
                 family: name.to_string(),
                 kind: FAMILY_KINDS.get(usize::from(family.kind)).unwrap_or(&FAMILY_KINDS[0]),
                 help: family.help.to_string(),
                 unit: family.unit.to_string(),
             })
-            .collect()
     }
 
     /// Families that changed after the epoch that is on disk; `None` for those that are gone.

@@ -2,11 +2,12 @@
 //!
 //! A page keeps only the series that live: once some of them are gone, a ref finds its place by
 //! counting bits. So memory follows the living series, although refs are reused only by whole pages, and a
-//! page whose series are all gone costs one null pointer. Pages are also what a checkpoint writes.
+//! page whose series are all gone costs an empty slot. Pages are also what a checkpoint writes.
 
 use model::chunk::XorChunk;
 use model::prefetch::{prefetch, probe};
 
+use crate::copy_on_write::CopyOnWrite;
 use crate::dirty_pages::PAGE_LEN;
 use crate::live_refs::LiveRefs;
 
@@ -16,8 +17,11 @@ pub(crate) const REF_LIMIT: u32 = model::SeriesRef::LIMIT;
 /// The series of a partition that are in memory, by ref.
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
-    pages: Vec<Option<Box<Page>>>,
+    pages: Vec<Option<PageSlot>>,
 }
+
+/// A page, which a checkpoint or a digest may share.
+pub(crate) type PageSlot = CopyOnWrite<Box<Page>>;
 
 /// Up to 256 series; `series[i]` and `open[i]` are of the same one.
 #[derive(Debug, Default, Clone)]
@@ -48,14 +52,14 @@ impl Pages {
     /// The page and the place in it of a series that lives.
     #[inline]
     pub(crate) fn find(&self, series: u32) -> Option<(&Page, usize)> {
-        let page = self.pages.get((series / PAGE_LEN) as usize)?.as_deref()?;
+        let page = self.page(series / PAGE_LEN)?;
         Some((page, page.place(series % PAGE_LEN)?))
     }
 
     /// As [`Pages::find`], to change it.
     #[inline]
     pub(crate) fn find_mut(&mut self, series: u32) -> Option<(&mut Page, usize)> {
-        let page = self.pages.get_mut((series / PAGE_LEN) as usize)?.as_deref_mut()?;
+        let page = self.page_mut(series / PAGE_LEN)?;
         let place = page.place(series % PAGE_LEN)?;
         Some((page, place))
     }
@@ -102,21 +106,21 @@ impl Pages {
 
     /// Adds a series without samples, whose ref is greater than all others of its page.
     pub(crate) fn push(&mut self, series: u32, fingerprint: u64, pairs: &[u32]) {
-        let page = self.slot(series / PAGE_LEN).get_or_insert_default();
+        let page = self.slot(series / PAGE_LEN).get_or_insert_default().make_mut();
         page.add(series % PAGE_LEN, fingerprint, pairs);
     }
 
     /// Adds a page that has been read.
     pub(crate) fn put(&mut self, number: u32, page: Page) {
-        *self.slot(number) = Some(Box::new(page));
+        *self.slot(number) = Some(PageSlot::Owned(Box::new(page)));
     }
 
     /// Takes a page out.
-    pub(crate) fn take(&mut self, number: u32) -> Option<Box<Page>> {
+    pub(crate) fn take(&mut self, number: u32) -> Option<PageSlot> {
         self.pages.get_mut(number as usize)?.take()
     }
 
-    fn slot(&mut self, number: u32) -> &mut Option<Box<Page>> {
+    fn slot(&mut self, number: u32) -> &mut Option<PageSlot> {
         let number = number as usize;
         if number >= self.pages.len() {
             self.pages.resize_with(number + 1, Option::default);
@@ -126,29 +130,34 @@ impl Pages {
 
     /// Pages with their numbers, without those whose series are all gone.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &Page)> {
-        (0..).zip(&self.pages).filter_map(|(number, page)| Some((number, page.as_deref()?)))
+        (0..).zip(&self.pages).filter_map(|(number, page)| Some((number, &***page.as_ref()?)))
     }
 
-    /// As [`Pages::iter`], to change them.
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (u32, &mut Page)> {
-        (0..).zip(&mut self.pages).filter_map(|(number, page)| Some((number, page.as_deref_mut()?)))
+    /// The current state of the pages for which `is_wanted` is true, ascending by number.
+    pub(crate) fn share(&mut self, is_wanted: impl Fn(u32, &Page) -> bool) -> Vec<(u32, PageSlot)> {
+        let slots = (0..).zip(&mut self.pages);
+        let pages = slots.filter_map(|(number, slot)| Some((number, slot.as_mut()?)));
+        let wanted = pages.filter(|(number, page)| is_wanted(*number, page));
+        wanted.map(|(number, page)| (number, page.share())).collect()
     }
 
     /// One page, unless its series are all gone.
+    #[inline]
     pub(crate) fn page(&self, number: u32) -> Option<&Page> {
-        self.pages.get(number as usize)?.as_deref()
+        Some(self.pages.get(number as usize)?.as_ref()?)
     }
 
     /// As [`Pages::page`], to change it.
+    #[inline]
     pub(crate) fn page_mut(&mut self, number: u32) -> Option<&mut Page> {
-        self.pages.get_mut(number as usize)?.as_deref_mut()
+        Some(self.pages.get_mut(number as usize)?.as_mut()?.make_mut())
     }
 
     /// Takes the dead series (ascending) out and gives their memory back.
     pub(crate) fn remove(&mut self, dead: &[u32]) {
         for run in dead.chunk_by(|a, b| a / PAGE_LEN == b / PAGE_LEN) {
             let Some(slot) = self.pages.get_mut((run[0] / PAGE_LEN) as usize) else { continue };
-            let Some(page) = slot else { continue };
+            let Some(page) = slot.as_mut().map(PageSlot::make_mut) else { continue };
             page.retain(|slot, _| run.iter().all(|series| series % PAGE_LEN != slot));
             if page.series.is_empty() {
                 *slot = None;
@@ -157,8 +166,10 @@ impl Pages {
     }
 
     /// Bytes on the heap, buffers of open chunks included.
+    #[cfg(test)]
     pub(crate) fn heap_bytes(&self) -> usize {
-        self.iter().map(|(_, page)| page.heap_bytes()).sum::<usize>() + self.pages.capacity() * 8
+        let slots = self.pages.capacity() * size_of::<Option<PageSlot>>();
+        self.iter().map(|(_, page)| page.heap_bytes()).sum::<usize>() + slots
     }
 }
 

@@ -58,7 +58,7 @@ impl State {
             self.drop_evicted_before(before_ms, store)?;
             self.drop_series(before_ms);
         }
-        self.seal_idle(Spiller::to(store));
+        self.seal_idle(self.spiller(store));
         self.deletes.refresh();
         Ok(())
     }
@@ -78,6 +78,8 @@ impl State {
         }
         // A deletion in progress would also remove the new chunks.
         drop(self.deleting.lock());
+        // A spill may still have dropped chunks.
+        self.sealed.unstored.store_all(store)?;
         // A replica that has had no checkpoint since the drop still stores these chunks, and must not read them again.
         let hours = [from_ms, self.counters.dropped_before_ms].map(window_hour);
         let [from, to] = hours.map(|hour| ChunkKey::first(hour, 0).encode(store.state_id));
@@ -198,6 +200,7 @@ impl State {
 
     /// Seals all that these series hold; refs ascend.
     pub(crate) fn seal_series(&mut self, refs: &[u32], mut spiller: Spiller<'_>) {
+        self.preserve(refs.iter().copied());
         let index = self.counters.applied;
         let is_listed = |series: u32| refs.binary_search(&series).is_ok();
         self.histograms.seal_idle(index, &mut self.sealed, &mut spiller, is_listed);
@@ -230,15 +233,19 @@ impl State {
 
     /// Seals the open float chunks of which `is_due` is true.
     fn seal_open(&mut self, spiller: &mut Spiller<'_>, is_due: impl Fn(&XorChunk) -> bool) {
-        let (index, epoch) = (self.counters.applied, self.progress.epoch);
-        for (number, page) in self.pages.iter_mut() {
+        let index = self.counters.applied;
+        let is_due = |open: &XorChunk| open.samples() > 0 && is_due(open);
+        let pages = self.pages.iter().filter(|(_, page)| page.open_chunks().iter().any(is_due));
+        let numbers: Vec<u32> = pages.map(|(number, _)| number).collect();
+        for number in numbers {
             spiller.relieve(&mut self.sealed);
+            let Some(page) = self.pages.page_mut(number) else { continue };
+            page.changed = self.progress.epoch;
             let places: Vec<(u32, usize)> = page.refs(number).collect();
             for (series, at) in places {
                 let open = page.open_mut(at);
-                if open.samples() > 0 && is_due(open) {
+                if is_due(open) {
                     seal(series, open, index, &mut self.sealed, &mut self.starts);
-                    page.changed = epoch;
                 }
             }
         }

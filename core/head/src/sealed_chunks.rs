@@ -23,14 +23,13 @@ use model::storage::{Column, StateBatch};
 
 use crate::blocks::BlockWindows;
 use crate::closed::{ClosedWindows, WindowChange};
+use crate::spill::UnstoredChunks;
 use crate::split::ownership::proportion;
 
 /// Hours of a window; no chunk crosses the end of one.
 pub const WINDOW_HOURS: i32 = 2;
 /// The same in milliseconds.
 pub(crate) const WINDOW_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
-/// Chunks are written to the store when they take this much together.
-pub(crate) const SPILL_BYTES: usize = 1 << 20;
 /// Bytes of a key, but for the entry at its end that some have.
 pub(crate) const KEY_BYTES: usize = 24;
 /// Bytes of a value before the chunk.
@@ -109,10 +108,7 @@ pub(crate) struct LastSeals {
 /// What is sealed and not yet in the store, and how much each window has in all.
 #[derive(Debug, Default)]
 pub(crate) struct SealedChunks {
-    pending: ChunkMap,
-    pending_bytes: usize,
-    /// Chunks on their way to the store.
-    spilling: Option<Arc<ChunkMap>>,
+    pub(crate) unstored: UnstoredChunks,
     /// What each window has, by its hour.
     windows: BTreeMap<i32, WindowStats>,
     /// Of the windows that have changed since `restored_at`, the entry of the checkpoint that the head began with.
@@ -296,8 +292,7 @@ impl SealedChunks {
         let window = self.windows.entry(key.hour).or_default();
         window.bytes += bytes;
         window.late_chunks += u64::from(origin.kind == ChunkKind::OutOfOrder);
-        self.pending_bytes += value.len();
-        self.pending.insert(key, value);
+        self.unstored.insert(key, value);
     }
 
     /// When chunks of a window were last sealed.
@@ -306,50 +301,13 @@ impl SealedChunks {
         self.last_seals.get(&hour).copied().unwrap_or(unchanged)
     }
 
-    /// Takes what has gathered, if it is worth a write, and keeps it readable until
-    /// [`SealedChunks::spilled`].
-    pub(crate) fn take_spill(&mut self, bytes_min: usize) -> Option<Arc<ChunkMap>> {
-        if self.pending.is_empty() || self.pending_bytes < bytes_min || self.spilling.is_some() {
-            return None;
-        }
-        self.pending_bytes = 0;
-        let chunks = Arc::new(std::mem::take(&mut self.pending));
-        self.spilling = Some(Arc::clone(&chunks));
-        Some(chunks)
-    }
-
-    /// As [`SealedChunks::take_spill`], once a megabyte has gathered.
-    pub(crate) fn take_full_spill(&mut self) -> Option<Arc<ChunkMap>> {
-        self.take_spill(SPILL_BYTES)
-    }
-
-    /// Ends a spill: what it took is in the store, or stays here for the next one.
-    pub(crate) fn spilled(&mut self, is_stored: bool) {
-        let Some(chunks) = self.spilling.take().filter(|_| !is_stored) else { return };
-        for (key, value) in chunks.iter() {
-            self.pending_bytes += value.len();
-            self.pending.insert(*key, Arc::clone(value));
-        }
-    }
-
-    /// Puts what an earlier write failed to store.
-    pub(crate) fn put_unstored(&self, state_id: u64, batch: &mut StateBatch) {
-        put_chunks(batch, state_id, &self.pending);
-    }
-
-    /// Whether every chunk has been written to the store.
-    pub(crate) fn is_all_stored(&self) -> bool {
-        self.pending.is_empty() && self.spilling.is_none()
-    }
-
-    /// The chunks of `from..to` that are still in memory, by key.
+    /// The chunks of `from..to` that are still in memory, in no particular order.
     pub(crate) fn in_memory(
         &self,
         from: ChunkKey,
         to: ChunkKey,
     ) -> impl Iterator<Item = (&ChunkKey, &Arc<[u8]>)> {
-        let spilling = self.spilling.iter().flat_map(move |chunks| chunks.range(from..to));
-        self.pending.range(from..to).chain(spilling)
+        self.unstored.range(from, to)
     }
 
     /// The hours that chunks of `hours` are filed under, ascending, with whether some hold late samples. Also of what
@@ -431,22 +389,7 @@ impl SealedChunks {
         self.last_seals = self.last_seals.split_off(&hour);
         self.closed.drop_before(hour);
         self.blocks.drop_before(hour);
-        self.pending = self.pending.split_off(&ChunkKey::first(hour, 0));
-        self.pending_bytes = self.pending.values().map(|value| value.len()).sum();
-    }
-
-    /// Bytes on the heap.
-    #[cfg(test)]
-    pub(crate) fn heap_bytes(&self) -> usize {
-        let map_bytes = |map: &ChunkMap| map.values().map(|value| value.len() + 64).sum::<usize>();
-        map_bytes(&self.pending) + self.spilling.iter().map(|map| map_bytes(map)).sum::<usize>()
-    }
-}
-
-/// Puts sealed chunks into a batch of the state store.
-pub(crate) fn put_chunks(batch: &mut StateBatch, state_id: u64, chunks: &ChunkMap) {
-    for (key, value) in chunks {
-        key.put(state_id, value, batch);
+        self.unstored.drop_before(hour);
     }
 }
 

@@ -9,7 +9,7 @@
 //! A head is a [`SampleSource`], over which fragments run. [`RemainingFragment`] is what one of them has left to compute
 //! for a caller that has the first steps from before.
 //!
-//! Guarantee: a selection sees one instant of its partition.
+//! Guarantees: a selection sees one instant of its partition. Yet a read holds the lock only for one of its [`steps`] at a time.
 
 mod cardinality;
 pub(crate) mod chunks;
@@ -26,23 +26,23 @@ mod pair_counter;
 mod pieces;
 pub(crate) mod plan;
 mod prematch;
+pub(crate) mod preserved;
 mod remaining;
 pub(crate) mod scan;
 mod scan_labels;
+pub(crate) mod steps;
 mod summaries;
 
-use model::TimeRange;
 use promql::fragment::{Fragment, SeriesPage};
 use promql::op::OpError;
 use promql::source::{SampleScan, SampleSource, Selection};
 
 use crate::head::Head;
-use crate::state::State;
 use evicted::EvictedSelection;
 use matching::Search;
 use plan::ScanPlan;
 use prematch::prematch;
-use scan::HeadScan;
+use scan::{HeadScan, HeadSelection};
 
 pub use cardinality::{cardinality, partial_cardinality};
 pub use exemplars::exemplars;
@@ -52,7 +52,7 @@ pub use label_texts::{
 };
 pub use labels::{charged_series, metadata, series, series_at_once};
 pub use pair_counter::series_sets_bytes;
-pub use remaining::RemainingFragment;
+pub use remaining::{RefRange, RemainingFragment};
 
 impl Head {
     /// Starts a scan over a selection, or over one page of its series.
@@ -63,31 +63,28 @@ impl Head {
         plan: ScanPlan,
     ) -> Result<Box<dyn SampleScan + '_>, OpError> {
         let matchers = prematch(self, selection.tenant, selection.matchers, selection.range);
-        let state = self.read();
-        let search = || Search::new(&state, selection.tenant, &matchers);
-        let (mut scan, evicted) = self.begin_scan(&state, search, selection.range, page, plan);
-        scan.hide_deleted(&state, selection.tenant);
-        drop(state);
-        scan.add_evicted(evicted, page, None)?;
-        Ok(Box::new(scan))
+        let prematched = Selection { matchers: &matchers, ..*selection };
+        let (mut selection, evicted) = self.select_series(&prematched, page, plan);
+        selection.add_evicted(evicted, page, None)?;
+        Ok(Box::new(HeadScan::of(selection)))
     }
 
-    /// A scan over what `search` finds in the memory of `state`, the head's, and what is to be added to it.
-    fn begin_scan(
+    /// The series in memory, and the evicted ones that are still to be added. No matcher may be slow.
+    fn select_series(
         &self,
-        state: &State,
-        search: impl FnOnce() -> Search,
-        range: TimeRange,
+        selection: &Selection<'_>,
         page: Option<&SeriesPage>,
         plan: ScanPlan,
-    ) -> (HeadScan<'_>, EvictedSelection<'_>) {
-        let search = (!state.held(range).is_empty()).then(search);
-        let mut refs = search.as_ref().map_or_else(Vec::new, |search| search.find(state));
-        if let Some(page) = page {
-            refs.retain(|series| page.contains(state.index.texts(state.pages.pairs(*series))));
-        }
-        let evicted = EvictedSelection::new(self, state, search.as_slice(), range);
-        (HeadScan::new(self, state, &refs, range, plan), evicted)
+    ) -> (HeadSelection<'_>, EvictedSelection<'_>) {
+        let Selection { tenant, matchers, range } = *selection;
+        self.read_in_steps(|read| {
+            let state = read.state();
+            let mut selection =
+                HeadSelection::new(self, state, range, plan).hiding_deleted(state, tenant);
+            let evicted =
+                selection.find(read, |read| Search::in_steps(read, tenant, matchers), page)?;
+            Ok((selection, evicted))
+        })
     }
 }
 

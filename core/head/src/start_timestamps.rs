@@ -66,6 +66,11 @@ impl StartTimestamps {
         self.series.range(refs)
     }
 
+    /// The current runs, which later changes do not affect.
+    pub(crate) fn share(&mut self) -> RefMap<SeriesStarts> {
+        self.series.share()
+    }
+
     /// Takes a series' runs from a checkpoint.
     pub(crate) fn restore(&mut self, series: u32, starts: SeriesStarts) {
         *self.series.get_or_default(series) = starts;
@@ -127,12 +132,12 @@ impl StartTimestamps {
     /// Forgets those of late samples before `before_ms`.
     pub(crate) fn drop_before(&mut self, before_ms: TimestampMs) {
         let dirty = &mut self.dirty;
-        self.series.retain(|series, starts| {
-            let dropped = starts.late.partition_point(|run| run.from_ms < before_ms);
-            if dropped > 0 {
-                starts.late.drain(..dropped);
-                dirty.mark(series);
-            }
+        let is_affected = |_, starts: &SeriesStarts| {
+            starts.late.first().is_some_and(|run| run.from_ms < before_ms)
+        };
+        self.series.update(is_affected, |series, starts| {
+            dirty.mark(series);
+            starts.late.retain(|run| run.from_ms >= before_ms);
             !starts.open.is_empty() || !starts.late.is_empty()
         });
     }

@@ -34,7 +34,7 @@ use crate::records::ReplicatedRecords;
 use crate::ref_reuse::{Generation, RefReuse};
 use crate::reply::HeadReply;
 use crate::sealed_chunks::{SealedChunks, window_hour};
-use crate::spill::Spiller;
+use crate::select::preserved::SteppedReads;
 use crate::split::ownership::Ownership;
 use crate::start_timestamps::StartTimestamps;
 
@@ -61,6 +61,7 @@ pub(crate) struct State {
     pub(crate) forwarding: Forwarding,
     pub(crate) deletes: Deletes,
     pub(crate) changes: Changes,
+    pub(crate) stepped_reads: SteppedReads,
     /// How many series of a tenant had only exemplars left, when that was last looked at. Each replica's own.
     pub(crate) without_samples: BTreeMap<TenantNumber, u32>,
     pub(crate) idle: IdleCounts,
@@ -149,6 +150,7 @@ impl Default for State {
             forwarding: Forwarding::default(),
             deletes: Deletes::default(),
             changes: Changes::default(),
+            stepped_reads: SteppedReads::default(),
             without_samples: BTreeMap::new(),
             idle: IdleCounts::default(),
             by_fingerprint: HashTable::new(),
@@ -178,7 +180,9 @@ impl State {
         store: &StoreView<'_>,
     ) -> Result<HeadReply, ApplyError> {
         self.counters.applied = index;
-        match Command::decode(payload)? {
+        let command = Command::decode(payload)?;
+        self.stepped_reads.before(&command);
+        match command {
             Command::Frames(frames) => {
                 let applied = frames.iter().map(|(frame, of)| self.apply_frame(frame, *of, store));
                 let mut applied = applied.collect::<Result<Vec<_>, _>>()?;
@@ -193,7 +197,7 @@ impl State {
             Command::EndSplit(end) => self.end_split(end),
             Command::ForgetForeign { series } => self.forget_foreign(series, store)?,
             Command::Release(release) => self.release(&release, store)?,
-            Command::Close { before_ms } => self.close(before_ms, Spiller::to(store)),
+            Command::Close { before_ms } => self.close(before_ms, self.spiller(store)),
             Command::Receipt(receipt) => self.receive(&receipt, store)?,
             Command::ForgetArchive => self.closed.forget_archive(),
             Command::KeepWindow { start_ms, series } => self.closed.keep(start_ms, series),
@@ -203,7 +207,7 @@ impl State {
             }
             Command::Forwarded(positions) => self.forwarding.advance(positions),
             Command::ReuseRefs(step) => self.advance_reuse(step),
-            Command::SealPages(pages) => self.seal_pages(pages, Spiller::to(store)),
+            Command::SealPages(pages) => self.seal_pages(pages, self.spiller(store)),
             Command::Readmit { from_ms } => self.readmit(from_ms, store)?,
             Command::Deletes(list) => self.set_deletes(list, store),
             Command::Purge => self.purge(store)?,
@@ -231,6 +235,7 @@ impl State {
         let tenant_number = self.index.tenant(&tenant);
         let deleted = self.deleted_in(&tenant, frame);
         let new_refs = self.resolve(&tenant, tenant_number, frame, &deleted, store)?;
+        self.preserve_frame(frame, &new_refs);
         let mut applied = if frame.is_moved() {
             self.merge(frame, new_refs, &deleted, store)
         } else {
@@ -282,9 +287,7 @@ impl State {
         self.starts.dirty.begin(self.progress.epoch);
         self.exemplars.dirty.begin(self.progress.epoch);
         self.progress.checkpointed_hour = window_hour(self.counters.dropped_before_ms);
-        if self.sealed.is_all_stored() {
-            self.sealed.blocks.checkpointed(ended, self.counters.applied, self.counters.newest_ms);
-        }
+        self.sealed.blocks.checkpointed(ended, self.counters.applied, self.counters.newest_ms);
         let is_on = self.forwarding.is_on();
         self.forwarding.kept.written(is_on);
         Checkpointed(ended)
@@ -296,6 +299,9 @@ impl State {
         progress.durable = progress.durable.max(epoch);
         self.metadata.persisted(epoch);
         self.records.persisted(epoch);
+        self.forwarding.kept.persisted();
+        // Compaction and purges may now change the stored chunks, so no copy may stay in memory.
+        self.sealed.unstored.forget_stored();
         self.sealed.blocks.persisted(epoch);
         let gone = progress.deleted_hour..progress.checkpointed_hour;
         progress.deleted_hour = progress.checkpointed_hour;
@@ -328,7 +334,7 @@ impl State {
             + self.histograms.heap_bytes()
             + self.starts.heap_bytes()
             + self.exemplars.heap_bytes()
-            + self.sealed.heap_bytes()
+            + self.sealed.unstored.heap_bytes()
             + self.metadata.heap_bytes()
             + self.by_fingerprint.allocation_size()
     }

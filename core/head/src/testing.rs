@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use model::closed_days::{ClosedSpan, Closing};
 use model::frame::{FrameBuilder, FrameRef};
-use model::machine::{CommandLog, Machine};
+use model::machine::{Checkpointed, CommandLog, Machine};
 use model::shard::position_of;
 use model::storage::memory::MemoryState;
 use model::storage::{StateStore, StorageError};
@@ -88,7 +89,9 @@ impl TestHead {
         if self.head.needs_checkpoint(command) {
             self.checkpoint();
         }
-        self.head.apply(index, command)
+        let reply = self.head.apply(index, command);
+        self.head.take_background_work().into_iter().for_each(|work| work());
+        reply
     }
 
     /// Takes all steps of the purges that are due, or as many as succeed.
@@ -139,12 +142,15 @@ impl TestHead {
 
     /// Takes a checkpoint, which is on disk when this returns.
     pub fn checkpoint(&self) {
-        self.head.keep_commands(&TestLog(&self.log)).expect("memory takes it");
-        let mut batch = self.store.batch();
-        let checkpointed = self.head.checkpoint(&mut batch);
-        self.store.write(batch).expect("memory takes it");
+        self.keep_commands();
+        let checkpointed = write_checkpoint(&self.head);
         self.store.flush().expect("memory takes it");
         self.head.checkpoint_done(checkpointed);
+    }
+
+    /// Takes the first step of a checkpoint, as one that fails does too.
+    pub fn keep_commands(&self) {
+        self.head.keep_commands(&TestLog(&self.log)).expect("memory takes it");
     }
 
     /// Takes a checkpoint and compacts all windows, even those that are not filled. Returns the number of compacted samples.
@@ -185,6 +191,17 @@ impl CommandLog for TestLog<'_> {
         in_range.for_each(|(index, command)| visit(*index, command));
         Ok(())
     }
+}
+
+/// Writes a checkpoint to the head's store, without flushing it.
+///
+/// # Panics
+/// When the store fails.
+pub fn write_checkpoint(head: &Head) -> Checkpointed {
+    let mut batch = head.store.batch();
+    let checkpointed = head.checkpoint(&mut batch).complete(&mut batch).expect("the store works");
+    head.store.write(batch).expect("the store works");
+    checkpointed
 }
 
 pub(crate) fn restore(store: &Arc<MemoryState>) -> Head {
@@ -257,18 +274,34 @@ pub fn loaded_heads(ticks: i64) -> Vec<Arc<Head>> {
 /// When an evicted page is damaged.
 #[must_use]
 pub fn digest(head: &Head) -> u64 {
-    head.read().digest_of_all(&head.store()).expect("no page is damaged")
+    head.state.write().digest_of_all(&head.store()).expect("no page is damaged")
 }
+
+/// The span that has all samples.
+pub const WHOLE_SPAN: ClosedSpan =
+    ClosedSpan { from: Closing::NONE, to: Closing { entry: u64::MAX, before_ms: i64::MAX } };
 
 /// All series that may have samples of `day`.
 ///
 /// # Errors
 /// When an evicted page is damaged.
 pub fn closed_series(head: &Head, day: Day) -> Result<Vec<ClosedSeries>, Failure> {
+    series_of_span(head, day, WHOLE_SPAN)
+}
+
+/// All series that may have samples of `day` and `span`.
+///
+/// # Errors
+/// When an evicted page is damaged.
+pub fn series_of_span(
+    head: &Head,
+    day: Day,
+    span: ClosedSpan,
+) -> Result<Vec<ClosedSeries>, Failure> {
     let (mut all, mut next_page) = (Vec::new(), Some(0));
     while let Some(page) = next_page {
         let part;
-        (part, next_page) = head.closed_series(day, page)?;
+        (part, next_page) = head.closed_series(day, span, page)?;
         all.extend(part);
     }
     Ok(all)

@@ -1,5 +1,6 @@
 //! What a head promises: the semantics of samples, and that no restart changes anything.
 
+mod background;
 mod blocks;
 mod cached_chunks;
 mod changed;
@@ -30,6 +31,7 @@ mod semantics;
 mod series_limits;
 mod shipments;
 mod split;
+pub(crate) mod steps;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +56,7 @@ use crate::sealed_chunks::ChunkKey;
 use crate::select::plan::ScanPlan;
 use crate::testing::{
     BASE_MS, PARTITION, STID, SamplesBySeries, TestHead, Write, closed_series, compact, digest,
-    drain, frames, labels, read, restore,
+    drain, frames, labels, read, restore, write_checkpoint,
 };
 
 const NEWEST_ONLY: ScanPlan = ScanPlan { newest_only: true, ..ScanPlan::ALL };
@@ -62,8 +64,7 @@ const NEWEST_ONLY: ScanPlan = ScanPlan { newest_only: true, ..ScanPlan::ALL };
 impl TestHead {
     /// Writes sealed chunks to the store, as once there are many.
     fn spill(&self) {
-        let chunks = self.head.state.write().sealed.take_spill(0);
-        chunks.into_iter().for_each(|chunks| self.head.spill(&chunks));
+        self.head.state.write().sealed.unstored.store_all(&self.head.store()).unwrap();
     }
 }
 

@@ -16,10 +16,9 @@ use crate::storage::{StateBatch, StorageError};
 
 /// What a Raft group replicates.
 ///
-/// `apply` and `checkpoint` are called by one task a group, in log order. `checkpoint_done` comes
-/// from another task once the flush is over, possibly beside an `apply`, and readers run beside all
-/// of them; so the machine brings its own lock. The calls may block on the state store for a moment
-/// and must not wait for anything else.
+/// One task per group calls `apply` and `checkpoint`, in log order. Other tasks complete checkpoints, call
+/// `checkpoint_done`, do background work and read, so the machine has its own lock. The calls may block on the state
+/// store, and must not wait for anything else.
 pub trait Machine: Debug + Send + Sync + 'static {
     /// What the proposer of a command gets back.
     type Reply: Clone + Debug + Default + Send + Sync + 'static;
@@ -35,6 +34,12 @@ pub trait Machine: Debug + Send + Sync + 'static {
     /// Why the last command is not applied, or only by half: this replica cannot read what it needs for that, while others
     /// may. Asked after every command. The replica stops, and is opened from its disk again or made anew.
     fn failure(&self) -> Option<&StorageError> {
+        None
+    }
+
+    /// Takes the work that the last command has left. It may block, and run beside later commands. It ends before
+    /// [`Machine::reload`] is called.
+    fn take_background_work(&self) -> Option<BackgroundWork> {
         None
     }
 
@@ -71,10 +76,10 @@ pub trait Machine: Debug + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Puts every key that changed since the last completed checkpoint, as of the last applied
-    /// command. The caller adds the `applied` mark to the same batch and writes it before the next
-    /// apply; the flush follows while applies go on.
-    fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed;
+    /// Begins a checkpoint as of the last applied command: every key that has changed since the last completed one. The
+    /// next command waits for this call, so large parts are left to the result. The caller completes that, adds the
+    /// `applied` mark, writes the batch and flushes it, while later commands are applied. Checkpoints do not overlap.
+    fn checkpoint(&self, batch: &mut StateBatch) -> PendingCheckpoint;
 
     /// The batch of `checkpointed` is on disk: what it holds may leave memory, and what has not
     /// changed since need not be written again. Not called when the flush failed; the next
@@ -106,6 +111,45 @@ pub trait CommandLog {
 /// Names one checkpoint to the machine that made it, e.g. by a counter of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Checkpointed(pub u64);
+
+/// Work that need not delay the next command.
+pub type BackgroundWork = Box<dyn FnOnce() + Send>;
+
+type CompleteBatch = dyn FnOnce(&mut StateBatch) -> Result<Checkpointed, StorageError> + Send;
+
+/// A checkpoint whose content is fixed, but not yet all in its batch.
+#[must_use = "the batch is incomplete"]
+pub struct PendingCheckpoint(Box<CompleteBatch>);
+
+impl PendingCheckpoint {
+    /// A checkpoint whose remaining keys `complete` puts.
+    pub fn new(
+        complete: impl FnOnce(&mut StateBatch) -> Result<Checkpointed, StorageError> + Send + 'static,
+    ) -> Self {
+        Self(Box::new(complete))
+    }
+
+    /// Puts the remaining keys. Blocks.
+    ///
+    /// # Errors
+    /// When rows that the checkpoint refers to cannot be stored. The batch must not be written then.
+    pub fn complete(self, batch: &mut StateBatch) -> Result<Checkpointed, StorageError> {
+        (self.0)(batch)
+    }
+}
+
+/// A checkpoint whose batch is already complete.
+impl From<Checkpointed> for PendingCheckpoint {
+    fn from(checkpointed: Checkpointed) -> Self {
+        Self::new(move |_| Ok(checkpointed))
+    }
+}
+
+impl Debug for PendingCheckpoint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PendingCheckpoint").finish_non_exhaustive()
+    }
+}
 
 /// One replica of one Raft group: replica ids are never used twice in a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

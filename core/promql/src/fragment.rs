@@ -257,6 +257,13 @@ impl Fragment {
             && (self.grid.steps == 1 || self.reference().step_ms <= self.window.width_ms())
     }
 
+    /// Whether the size of the result is limited by its roster and its steps, whatever the samples are.
+    #[must_use]
+    pub fn has_known_size(&self) -> bool {
+        !self.window.sends_samples()
+            && self.aggregate.as_ref().is_none_or(|aggregate| aggregate.value_label.is_none())
+    }
+
     /// The times that the steps look at, before the offset: with `@`, all of them at the same one.
     #[must_use]
     pub const fn reference(&self) -> Grid {

@@ -61,7 +61,16 @@ impl<'a> Meter<'a> {
     /// As [`Meter::values`] and [`Meter::charge`].
     #[inline]
     pub fn series(&mut self, bytes: usize) -> Result<(), OpError> {
-        self.values(SERIES_COST)?;
+        self.many_series(1, bytes)
+    }
+
+    /// As [`Meter::series`], for several series that took `bytes` together.
+    ///
+    /// # Errors
+    /// As [`Meter::series`].
+    #[inline]
+    pub fn many_series(&mut self, series: usize, bytes: usize) -> Result<(), OpError> {
+        self.values(series.saturating_mul(SERIES_COST))?;
         self.charge(bytes)
     }
 

@@ -10,7 +10,6 @@
 //!
 //! Invariant: a series with no value at any step has no row.
 
-use crate::bind::{GroupMap, roster_without_name};
 use crate::derive::ValueCounts;
 use crate::fragment::{Fragment, HistogramReading, PartialAggregate, RollupNeeds, Window};
 use crate::kernel::aggregate::{AggregateAnnotations, GroupStates};
@@ -35,14 +34,18 @@ use crate::tile::{SamplesBuilder, TileBuilder, rows_per_tile};
 use arrow_array::RecordBatch;
 use model::FailureKind;
 
+mod bound_series;
 mod choose;
 mod combine;
 mod histogram_rates;
+mod ranges;
 mod rollups;
 mod stored;
 mod values;
 
+pub use bound_series::BoundSeries;
 pub use combine::ResultCombiner;
+pub use ranges::RangeMerger;
 
 /// About how many samples a block has: 512 KiB of timestamps and as much of values.
 const BLOCK_SAMPLES: usize = 65_536;
@@ -78,12 +81,7 @@ pub struct BoundFragment<'a> {
     fragment: &'a Fragment,
     rt: &'a dyn OperatorRuntime,
     scan: Box<dyn SampleScan + 'a>,
-    /// The series, or groups, that tiles will number.
-    roster: SharedRoster,
-    /// Of an aggregation, the group of each series.
-    group_of: Vec<u32>,
-    /// What was charged for them.
-    table_bytes: usize,
+    series: BoundSeries,
 }
 
 impl<'a> BoundFragment<'a> {
@@ -98,32 +96,31 @@ impl<'a> BoundFragment<'a> {
         out: &mut dyn FragmentSink,
     ) -> Result<Self, OpError> {
         let scan = source.select_fragment(fragment)?;
-        let (mut meter, drops_name) = (Meter::new(rt), fragment.drops_name());
-        let GroupMap { groups: roster, of: group_of } = match &fragment.aggregate {
-            Some(aggregate) => scan.groups(&aggregate.grouping, drops_name, &mut meter)?,
-            None => {
-                let mut groups = scan.roster();
-                if drops_name {
-                    groups = roster_without_name(&groups, &mut meter)?;
-                }
-                GroupMap { groups, of: vec![] }
-            }
-        };
-        let table_bytes = meter.finish()?;
+        let series = BoundSeries::bind(fragment, &*scan, rt)?;
         let is_final = fragment.aggregate.as_ref().is_none_or(|it| it.value_label.is_none());
         if is_final || !fragment.reads_samples {
-            out.roster(SharedRoster::clone(&roster))?;
+            out.roster(SharedRoster::clone(series.roster()))?;
         }
-        Ok(Self { fragment, rt, scan, roster, group_of, table_bytes })
+        Ok(Self::new(fragment, scan, series, rt))
+    }
+
+    /// A fragment over `scan`, of which `series` were bound under the same query.
+    #[must_use]
+    pub fn new(
+        fragment: &'a Fragment,
+        scan: Box<dyn SampleScan + 'a>,
+        series: BoundSeries,
+        rt: &'a dyn OperatorRuntime,
+    ) -> Self {
+        Self { fragment, rt, scan, series }
     }
 
     /// The most cells that the result can have; `usize::MAX` if that depends on the samples.
     #[must_use]
     pub fn result_cells(&self) -> usize {
-        match (&self.fragment.window, &self.fragment.aggregate) {
-            (Window::Stored { .. } | Window::Rollups { .. } | Window::Samples { .. }, _)
-            | (_, Some(PartialAggregate { value_label: Some(_), .. })) => usize::MAX,
-            _ => self.roster.len().saturating_mul(self.fragment.grid.steps),
+        match self.fragment.has_known_size() {
+            true => self.series.roster.len().saturating_mul(self.fragment.grid.steps),
+            false => usize::MAX,
         }
     }
 
@@ -133,7 +130,8 @@ impl<'a> BoundFragment<'a> {
     /// When a limit is exceeded, the query was cancelled, stored bytes are damaged, the fragment is
     /// not a valid one, or the receiver is gone.
     pub fn run(self, out: &mut dyn FragmentSink) -> Result<FragmentEnd, OpError> {
-        let Self { fragment, rt, scan, roster, group_of, table_bytes } = self;
+        let Self { fragment, rt, scan, series } = self;
+        let BoundSeries { roster, group_of, bytes: table_bytes } = series;
         if !fragment.reads_samples {
             rt.release(table_bytes);
             return Ok(FragmentEnd::default());

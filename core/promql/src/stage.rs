@@ -64,6 +64,7 @@ mod window;
 
 pub use explain::Operator;
 pub use histogram::HistogramFunction;
+pub(crate) use node::RowNode;
 pub use operands::ComputedOperand;
 pub use running::RunningStage;
 pub use sort::SortBy;

@@ -28,6 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chassis::Context;
 use chassis::memory::MemoryExhausted;
+use chassis::sizing::MachineDefaults;
 use config::scrape_job::PageSettings;
 use model::metadata::FamilyMetadata;
 use model::relabel::LabelMap;
@@ -166,6 +167,7 @@ impl PageStore {
             config.in_flight_bytes_max,
             context.memory.clone(),
         ));
+        let defaults = MachineDefaults::within(context.memory.limit_bytes());
         let sender = Arc::new(SampleSender::new(SenderParts {
             distributor: Arc::clone(distributor),
             comparer: Arc::clone(&comparer),
@@ -173,7 +175,9 @@ impl PageStore {
             gateway_metrics: Arc::clone(gateway_metrics),
             metrics: Arc::clone(&metrics),
             write_timeout: Duration::from_millis(config.write_timeout_ms),
-            waiting_bytes_max: config.scrape_held_bytes_max,
+            waiting_bytes_max: (config.scrape_held_bytes_max)
+                .unwrap_or(defaults.held_scrapes_bytes),
+            resends_max: defaults.scrape_resends,
         }));
         Self { comparer, sender, metrics }
     }

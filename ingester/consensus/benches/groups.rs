@@ -19,6 +19,7 @@ use consensus::{
 };
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use model::machine::PendingCheckpoint;
 use model::storage::{StateBatch, StorageError};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -68,8 +69,8 @@ impl Machine for Nothing {
         index
     }
 
-    fn checkpoint(&self, _batch: &mut StateBatch) -> Checkpointed {
-        Checkpointed(0)
+    fn checkpoint(&self, _batch: &mut StateBatch) -> PendingCheckpoint {
+        Checkpointed(0).into()
     }
 
     fn checkpoint_done(&self, _checkpointed: Checkpointed) {}

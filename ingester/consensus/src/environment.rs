@@ -1,9 +1,13 @@
 //! What Raft groups have to know of the process and the cluster around them.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use model::machine::GroupId;
 use proto::raft::MemoryPressure;
+
+/// The default rate at which a node sends snapshots.
+pub const COPY_BYTES_PER_SECOND: u64 = 64 << 20;
 
 /// Tells a node's groups where the others are, and hears from them who leads. Messages wait for the answers, so they
 /// have to come from memory.
@@ -28,6 +32,16 @@ pub trait Environment: Debug + Send + Sync + 'static {
     /// Whether the disk has room for `bytes` more of a log. The leader sends again what is refused.
     fn has_room(&self, _bytes: usize) -> bool {
         true
+    }
+
+    /// How long entries are kept for a voter that makes no progress, while the node's log takes `log_bytes`.
+    fn keeps_log_for(&self, _log_bytes: u64) -> Duration {
+        Duration::ZERO
+    }
+
+    /// The rate at which this node sends snapshots, all together.
+    fn copy_bytes_per_second(&self) -> u64 {
+        COPY_BYTES_PER_SECOND
     }
 
     /// The state of this node's memory, which its heartbeats report.

@@ -9,6 +9,7 @@ pub(crate) mod claim;
 pub(crate) mod fence;
 mod follower_lag;
 mod health;
+pub(crate) mod lagging_voters;
 mod leadership;
 pub(crate) mod members;
 mod progress;
@@ -392,7 +393,12 @@ impl<M: Machine> Group<M> {
             let end = ended.wait_for(|ended| ended.count > before);
             // openraft passes a request over as long as it has not heard that the last checkpoint ended.
             let Ok(end) = tokio::time::timeout(CHECKPOINT_RETRY_DELAY, end).await else { continue };
-            end.map_err(|_| self.stopped(&Fatal::Stopped))?.last.clone()?;
+            let outcome = end.map_err(|_| self.stopped(&Fatal::Stopped))?.last.clone();
+            if let Err(failure) = outcome {
+                // The log that is kept for other replicas may be what has filled the disk.
+                self.purge_idle().await.ok();
+                return Err(failure.into());
+            }
             // One that was under way already may have begun before the last entries were applied.
             let covered = self.checkpointed_index();
             if covered >= applied {

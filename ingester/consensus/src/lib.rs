@@ -65,7 +65,7 @@ mod suite;
 mod testing;
 
 pub use election::ElectionTimeout;
-pub use environment::Environment;
+pub use environment::{COPY_BYTES_PER_SECOND, Environment};
 pub use fork::Fork;
 pub use group::claim::LeaderClaim;
 pub use group::fence::TermFence;

@@ -159,9 +159,11 @@ impl Round<'_> {
             disk_hangs: self.disk_hangs,
         };
         let decision = replica.liveness.lead(&view, self.now);
+        let replicated = Some(replica.checkpoints.lagging.lead(state, view.committed, self.now));
         if decision.is_listed {
             for (to, member) in followers() {
-                self.heartbeat_to(member.node).leaders.push(entry(id, *to, state));
+                let entry = ReplicaHeartbeat { replicated, ..entry(id, *to, state) };
+                self.heartbeat_to(member.node).leaders.push(entry);
             }
         }
         decision.is_quiescent
@@ -245,12 +247,17 @@ pub(crate) fn receive(replicas: &Replicas, heartbeat: &NodeHeartbeat) {
         let sender = GroupId { partition: entry.partition, replica: entry.from };
         if let Some(liveness) = with_leader(entry, leader) {
             liveness.confirm_leader(leader, now, || replicas.has_left(sender));
+            replicas.with(GroupId { partition: entry.partition, replica: entry.to }, |replica| {
+                replica.checkpoints.lagging.follow(entry.replicated, entry.committed, now);
+            });
         }
     }
     for entry in &heartbeat.followers {
         let leader = LeaderId { term: ElectionTerm(entry.term), node_id: entry.to };
         if let Some(liveness) = with_leader(entry, leader) {
             liveness.confirm_follower(leader, entry.from, entry.committed, now);
+            let unapplied = entry.applied.map_or(0, |it| entry.committed.saturating_sub(it));
+            liveness.note_unapplied(leader, entry.from, unapplied);
             let pressure = heartbeat.memory_pressure();
             if pressure != MemoryPressure::None && is_from_voter(replicas, entry) {
                 replicas.environment().follower_lacks_memory(entry.partition, pressure);
@@ -286,6 +293,8 @@ fn entry(id: GroupId, to: u64, state: &RaftMetrics<TypeConfig>) -> ReplicaHeartb
         to,
         term: state.vote.leader_id.term.0,
         committed: committed_count(state),
+        replicated: None,
+        applied: Some(state.last_applied.map_or(0, |last| last.index + 1)),
     }
 }
 

@@ -241,6 +241,10 @@ impl LogWriter {
         Arrivals { proposed: self.proposed(), message_entries }
     }
 
+    pub(crate) fn metrics(&self) -> &LogMetrics {
+        &self.handle.shared.metrics
+    }
+
     /// How long its syncs take.
     pub(crate) fn disk_latency(&self) -> &DiskLatency {
         &self.handle.shared.disk_latency

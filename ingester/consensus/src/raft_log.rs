@@ -60,7 +60,7 @@ struct Shared {
     applied: AppliedEnd,
     inner: Mutex<Inner>,
     logged_bytes: Arc<AtomicU64>,
-    /// Tells whoever stops the group that this is gone.
+    /// Stopping the group waits until this sender is dropped.
     _held: watch::Sender<()>,
 }
 

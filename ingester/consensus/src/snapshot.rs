@@ -1,9 +1,8 @@
 //! Snapshots: a flushed checkpoint is the snapshot, so building one writes nothing twice.
 //!
 //! ```text
-//!  in log order, by the applying task          by another task
-//!  machine.checkpoint(batch) + `applied` ──►   flush ──► checkpoint_done ──► openraft purges the log
-//!  StateStore::write(batch)
+//!  in log order, by the applying task      by another task, beside later applies
+//!  machine.checkpoint(batch) ──────────►   complete + `applied` ──► write ──► flush ──► checkpoint_done ──► purge the log
 //! ```
 //!
 //! A checkpoint that fails is none: its group goes on, and the log has what it would have covered.
@@ -14,6 +13,7 @@
 //! Invariant: the log is purged only behind a checkpoint whose flush has returned, and never behind one that is on its
 //! way to another replica ([`outgoing`]).
 
+pub(crate) mod builder;
 mod outgoing;
 mod partial;
 pub(crate) mod progress;
@@ -21,30 +21,21 @@ mod spans;
 pub(crate) mod transfer;
 
 use std::fmt;
-use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use chassis::blocking;
-use model::machine::Checkpointed;
 use model::storage::{Column, StateStore, StorageError, keys};
-use openraft::storage::RaftSnapshotBuilder;
-use openraft::{Snapshot, SnapshotMeta as Meta};
+use openraft::SnapshotMeta as Meta;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tracing::warn;
 
 use crate::codec::{self, Applied};
-use crate::log_writer::LogWriter;
+use crate::group::lagging_voters::LaggingVoters;
 use crate::state_machine::AnyMachine;
-use crate::types::{LeaderId, LogId, Membership, SnapshotMeta, TypeConfig};
+use crate::types::{LogId, SnapshotMeta};
 use outgoing::OutgoingSnapshot;
 use partial::PartialSnapshot;
-
-/// How long others should lead once a checkpoint has failed: until the next one has been tried.
-const LEAD_ELSEWHERE_FOR: Duration = Duration::from_secs(60);
 
 /// Gives out state ids of a node; none is ever given twice. Clones share the count.
 #[derive(Debug, Clone)]
@@ -55,8 +46,7 @@ pub(crate) struct StateIds(Arc<AtomicU64>);
 pub(crate) struct Checkpoints {
     pub(super) store: Arc<dyn StateStore>,
     ids: StateIds,
-    /// Where they are. Locked while they move, and while one is completed: a checkpoint of a state
-    /// that was replaced meanwhile says nothing about the new one.
+    /// The state ID under which they are stored. Locked while the state is replaced.
     state_id: Mutex<u64>,
     latest: Mutex<Option<SnapshotMeta>>,
     /// What came of a checkpoint that broke off.
@@ -73,6 +63,10 @@ pub(crate) struct Checkpoints {
     pub(super) term_bounds: Mutex<Vec<LogId>>,
     /// The time that it has spent on commands since that was last taken.
     pub(super) apply_ns: AtomicU64,
+    /// The size of the last completed checkpoint; 0 before the first one of this process.
+    pub(super) last_bytes: AtomicU64,
+    /// The log that other voters still need.
+    pub(super) lagging: LaggingVoters,
     ended: watch::Sender<EndedCheckpoints>,
 }
 
@@ -94,25 +88,6 @@ pub(crate) struct SnapshotView {
     pub(crate) term_bounds: Vec<LogId>,
     /// Has the log kept for whoever it is sent to.
     _outgoing: Option<Arc<OutgoingSnapshot>>,
-}
-
-/// Where a checkpoint was written, and what its machine calls it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct WrittenCheckpoint {
-    pub(super) state_id: u64,
-    pub(super) checkpointed: Checkpointed,
-}
-
-/// A checkpoint that has been written and still has to be flushed.
-pub(crate) struct SnapshotBuilder {
-    pub(super) checkpoints: Arc<Checkpoints>,
-    pub(super) machine: Arc<dyn AnyMachine>,
-    pub(super) applied: Applied,
-    pub(super) written: Result<WrittenCheckpoint, StorageError>,
-    /// Writes the log.
-    pub(super) writer: LogWriter,
-    /// Tells whoever stops the group that this is gone.
-    pub(super) held: watch::Sender<()>,
 }
 
 impl StateIds {
@@ -152,6 +127,8 @@ impl Checkpoints {
             left: Mutex::default(),
             term_bounds: Mutex::new(applied.term_bounds.clone()),
             apply_ns: AtomicU64::new(0),
+            last_bytes: AtomicU64::new(0),
+            lagging: LaggingVoters::default(),
             ended: watch::Sender::new(EndedCheckpoints { count: 0, last: Ok(()) }),
         };
         Ok((Arc::new(checkpoints), applied))
@@ -270,79 +247,6 @@ pub(crate) fn read_applied(store: &dyn StateStore, state_id: u64) -> Result<Appl
 
 pub(super) fn meta(applied: &Applied) -> SnapshotMeta {
     Meta { last_log_id: applied.log_id, last_membership: applied.membership.clone() }
-}
-
-impl SnapshotBuilder {
-    fn finish(
-        checkpoints: &Checkpoints,
-        machine: &dyn AnyMachine,
-        applied: &Applied,
-        written: Result<WrittenCheckpoint, StorageError>,
-    ) -> Result<SnapshotMeta, StorageError> {
-        let WrittenCheckpoint { state_id: written_to, checkpointed } = written?;
-        checkpoints.store.flush()?;
-        let state_id = checkpoints.state_id.lock();
-        if *state_id == written_to {
-            machine.checkpoint_done(checkpointed);
-        }
-        Ok(meta(applied))
-    }
-
-    /// Makes the checkpoint durable without publishing it. openraft has not requested it, so a purge of the log would
-    /// wait for it indefinitely.
-    ///
-    /// # Errors
-    /// When there is no checkpoint.
-    pub(super) async fn flush(self) -> Result<(), StorageError> {
-        let Self { checkpoints, machine, applied, written, held, .. } = self;
-        let finish = move || {
-            let outcome = Self::finish(&checkpoints, &*machine, &applied, written);
-            drop((checkpoints, machine, held));
-            outcome.map(drop)
-        };
-        blocking::run(finish).await.unwrap_or(Err(StorageError::Closed))
-    }
-
-    /// Flushes what was written, and tells whoever waits for it.
-    ///
-    /// # Errors
-    /// When there is no checkpoint.
-    pub(super) async fn complete(&self) -> Result<SnapshotMeta, StorageError> {
-        let (checkpoints, machine) = (Arc::clone(&self.checkpoints), Arc::clone(&self.machine));
-        let (applied, written) = (self.applied.clone(), self.written.clone());
-        let held = self.held.clone();
-        let finish = move || {
-            let outcome = Self::finish(&checkpoints, &*machine, &applied, written);
-            checkpoints.end(&outcome);
-            drop((checkpoints, machine, held));
-            outcome
-        };
-        let outcome = blocking::run(finish).await.unwrap_or(Err(StorageError::Closed));
-        if let Err(failure) = &outcome {
-            self.writer.disk_latency().avoid_leading_until(Instant::now() + LEAD_ELSEWHERE_FOR);
-            if matches!(failure, StorageError::Io { .. }) {
-                // The engine takes nothing any more until it is opened again.
-                self.writer.give_up(failure);
-            }
-        }
-        outcome
-    }
-}
-
-impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    type SnapshotData = SnapshotView;
-
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot<LeaderId, Membership, SnapshotView>> {
-        let covered = match self.complete().await {
-            Ok(covered) => covered,
-            // openraft would end the group. What covers nothing changes nothing that it knows.
-            Err(StorageError::Full { .. } | StorageError::Unreadable { .. }) => {
-                meta(&Applied::default())
-            }
-            Err(failure) => return Err(io::Error::other(failure)),
-        };
-        Ok(Snapshot { meta: covered, snapshot: self.checkpoints.view() })
-    }
 }
 
 impl fmt::Debug for SnapshotView {

@@ -11,17 +11,20 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use chassis::blocking;
 use futures::{Stream, TryStreamExt};
-use model::machine::{Checkpointed, CommandLog, GroupId, Machine};
-use model::storage::{Column, PoisonedEntry, StateBatch, StorageError, keys};
+use model::machine::{
+    BackgroundWork, Checkpointed, CommandLog, GroupId, Machine, PendingCheckpoint,
+};
+use model::storage::{PoisonedEntry, StateBatch, StorageError};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, Snapshot};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::codec::{self, Applied};
+use crate::codec::Applied;
 use crate::raft_log::unapplied::UnappliedCommands;
 use crate::raft_log::{AppliedEnd, GroupLog, ReplacedState};
-use crate::snapshot::{Checkpoints, SnapshotBuilder, SnapshotView, WrittenCheckpoint};
+use crate::snapshot::builder::{BegunCheckpoint, SnapshotBuilder};
+use crate::snapshot::{Checkpoints, SnapshotView};
 use crate::storage::log::order::in_order;
 use crate::types::{
     LeaderId, LogId, MachineReply, Membership, Payload, SnapshotMeta, StoredMembership, TypeConfig,
@@ -33,6 +36,8 @@ pub(crate) trait AnyMachine: Debug + Send + Sync + 'static {
     fn apply(&self, index: u64, command: &[u8]) -> MachineReply;
     /// [`Machine::failure`].
     fn failure(&self) -> Option<&StorageError>;
+    /// [`Machine::take_background_work`].
+    fn take_background_work(&self) -> Option<BackgroundWork>;
     /// [`Machine::is_long`].
     fn is_long(&self, command: &[u8]) -> bool;
     /// [`Machine::needs_checkpoint`].
@@ -44,7 +49,7 @@ pub(crate) trait AnyMachine: Debug + Send + Sync + 'static {
     /// [`Machine::keep_commands`].
     fn keep_commands(&self, log: &dyn CommandLog) -> Result<(), StorageError>;
     /// [`Machine::checkpoint`].
-    fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed;
+    fn checkpoint(&self, batch: &mut StateBatch) -> PendingCheckpoint;
     /// [`Machine::checkpoint_done`].
     fn checkpoint_done(&self, checkpointed: Checkpointed);
     /// [`Machine::reload`].
@@ -61,8 +66,12 @@ pub(crate) struct StateMachine {
     is_whole: bool,
     log: GroupLog,
     applied_end: AppliedEnd,
-    /// Tells whoever stops the group that this is gone.
+    /// Stopping the group waits until this sender is dropped.
     held: watch::Sender<()>,
+    /// Locked from the start of a checkpoint until it is complete or has failed.
+    checkpoint_turn: Arc<tokio::sync::Mutex<()>>,
+    /// Each piece of the machine's background work holds a receiver.
+    background: watch::Sender<()>,
 }
 
 impl<M: Machine> AnyMachine for M {
@@ -72,6 +81,10 @@ impl<M: Machine> AnyMachine for M {
 
     fn failure(&self) -> Option<&StorageError> {
         Machine::failure(self)
+    }
+
+    fn take_background_work(&self) -> Option<BackgroundWork> {
+        Machine::take_background_work(self)
     }
 
     fn is_long(&self, command: &[u8]) -> bool {
@@ -94,7 +107,7 @@ impl<M: Machine> AnyMachine for M {
         Machine::keep_commands(self, log)
     }
 
-    fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
+    fn checkpoint(&self, batch: &mut StateBatch) -> PendingCheckpoint {
         Machine::checkpoint(self, batch)
     }
 
@@ -122,7 +135,17 @@ impl StateMachine {
         if let Some(last) = applied.log_id {
             applied_end.set(last.index);
         }
-        Self { machine, checkpoints, applied, is_whole: true, log, applied_end, held }
+        Self {
+            machine,
+            checkpoints,
+            applied,
+            is_whole: true,
+            log,
+            applied_end,
+            held,
+            checkpoint_turn: Arc::default(),
+            background: watch::Sender::default(),
+        }
     }
 
     /// Applies a command where it holds up nobody.
@@ -136,21 +159,18 @@ impl StateMachine {
         blocking::run(apply).await.map_err(io::Error::other)?
     }
 
-    /// Writes a checkpoint as of the last applied entry; it is durable once it is flushed.
-    fn write_checkpoint(
-        machine: &dyn AnyMachine,
-        checkpoints: &Checkpoints,
-        applied: &Applied,
-        log: &dyn CommandLog,
-    ) -> Result<WrittenCheckpoint, StorageError> {
-        machine.keep_commands(log)?;
-        let mut batch = checkpoints.store.batch();
-        let checkpointed = machine.checkpoint(&mut batch);
-        let state_id = checkpoints.state_id();
-        let key = keys::applied_key(state_id);
-        batch.put(Column::Meta, &key, &codec::encode_applied(&key, applied));
-        checkpoints.store.write(batch)?;
-        Ok(WrittenCheckpoint { state_id, checkpointed })
+    /// Starts the work that the last command has left, if any.
+    fn start_background_work(&self) {
+        let Some(work) = self.machine.take_background_work() else { return };
+        if blocking::is_in_turn() {
+            return work();
+        }
+        let running = self.background.subscribe();
+        let held = self.held.clone();
+        blocking::start(move || {
+            work();
+            drop((running, held));
+        });
     }
 }
 
@@ -221,15 +241,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     let command =
                         commands.take(&self.log, entry.log_id).map_err(io::Error::other)?;
                     if self.machine.needs_checkpoint(&command) {
-                        self.get_snapshot_builder()
-                            .await
-                            .flush()
-                            .await
-                            .map_err(io::Error::other)?;
+                        let builder = self.get_snapshot_builder().await;
+                        builder.complete_unpublished().await.map_err(io::Error::other)?;
                     }
                     self.is_whole = false;
                     let reply = self.execute(index, command).await?;
                     self.is_whole = true;
+                    self.start_background_work();
                     reply
                 }
                 Payload::Blank => MachineReply::none(),
@@ -246,7 +264,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             has_all = self.machine.has_all_of(group);
             if has_all {
                 // On disk as it stands here, it can go on without the group.
-                let builder = self.get_snapshot_builder().await;
+                let mut builder = self.get_snapshot_builder().await;
                 builder.complete().await.map_err(io::Error::other)?;
             }
             if let Some(responder) = responder {
@@ -260,24 +278,25 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Some(self.get_snapshot_builder().await)
     }
 
-    // Encoding a large head takes long enough to be worth a thread of its own; applies wait for it,
-    // so that the state store sees every write in log order.
+    // Applies wait only for this call. The builder encodes the series, and writes the checkpoint, beside them.
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        let turn = Arc::clone(&self.checkpoint_turn).lock_owned().await;
         // What is applied may so far be on the disks of others only. The next flush of the store, whoever asks for
         // it, makes the checkpoint durable: a log that ends before it would be taken for damaged after a crash.
         let settled = self.log.await_durable().await;
-        let (machine, checkpoints) = (Arc::clone(&self.machine), Arc::clone(&self.checkpoints));
-        let (applied, log) = (self.applied.clone(), self.log.clone());
-        let write = move || Self::write_checkpoint(&*machine, &checkpoints, &applied, &log);
-        let written = match settled {
-            Ok(()) => blocking::run(write).await.unwrap_or(Err(StorageError::Closed)),
+        let machine = Arc::clone(&self.machine);
+        let checkpoints = Arc::clone(&self.checkpoints);
+        let log = self.log.clone();
+        let begin = move || BegunCheckpoint::begin(&*machine, &checkpoints, &log, turn);
+        let begun = match settled {
+            Ok(()) => blocking::run(begin).await.unwrap_or(Err(StorageError::Closed)),
             Err(failure) => Err(failure),
         };
         SnapshotBuilder {
             checkpoints: Arc::clone(&self.checkpoints),
             machine: Arc::clone(&self.machine),
             applied: self.applied.clone(),
-            written,
+            begun: begun.into(),
             writer: self.log.writer().clone(),
             held: self.held.clone(),
         }
@@ -293,6 +312,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 "the replica is leaving the group with its current state",
             ));
         }
+        // Nothing may be written under the old state ID after its rows are deleted.
+        let _turn = Arc::clone(&self.checkpoint_turn).lock_owned().await;
+        self.background.closed().await;
         let applied = Applied {
             log_id: meta.last_log_id,
             membership: meta.last_membership.clone(),

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chassis::sizing::MachineDefaults;
 use chassis::{Context, blocking};
 use model::machine::GroupId;
 use model::storage::{StateStore, StorageError};
@@ -34,7 +35,7 @@ use crate::metrics::LogMetrics;
 use crate::orphans::delete_orphans;
 use crate::snapshot::StateIds;
 use log::{LogOp, LogRead, Mark};
-use rocks::{BlockCache, RocksLog, RocksState, Tolerance};
+use rocks::{BlockCache, RocksLog, RocksState, StallMetrics, Tolerance};
 
 pub use crate::codec::{seal, unseal_version};
 
@@ -98,9 +99,11 @@ impl Storage {
         lacks_nothing: LacksNothing,
     ) -> Result<Self, OpenError> {
         let folder = folder.to_owned();
-        let opened = blocking::run(move || open_databases(&folder, lacks_nothing)).await;
+        let sizes = MachineDefaults::within(context.memory.limit_bytes());
+        let opened = blocking::run(move || open_databases(&folder, sizes, lacks_nothing)).await;
         let (log, state) = opened.unwrap_or_else(|_| Err(StorageError::Closed.into()))?;
         let metrics = LogMetrics::register(&mut context.metrics.lock());
+        context.metrics.lock().register_collector(Box::new(StallMetrics::new(&log, &state)));
         log.start_reclaiming(&context.tasks);
         let (store, on_fatal) = (Arc::<RocksLog>::clone(&log), LogWriter::abort_process());
         let writer = LogWriter::start(store, &context.tasks, metrics, on_fatal);
@@ -234,10 +237,14 @@ impl Storage {
 
 type Databases = (Arc<RocksLog>, Arc<RocksState>);
 
-fn open_databases(folder: &Path, lacks_nothing: LacksNothing) -> Result<Databases, OpenError> {
+fn open_databases(
+    folder: &Path,
+    sizes: MachineDefaults,
+    lacks_nothing: LacksNothing,
+) -> Result<Databases, OpenError> {
     std::fs::create_dir_all(folder)
         .map_err(|source| OpenError::Folder { path: folder.to_owned(), source })?;
-    let cache = BlockCache::new();
+    let cache = BlockCache::sized(sizes);
     let log = RocksLog::open(&folder.join(LOG_FOLDER), &cache, Tolerance::TornTail)?;
     if let Some(torn) = log.dropped_tail() {
         warn!(

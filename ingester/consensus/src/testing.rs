@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
 
 use chassis::Tasks;
 use chassis::grpc::Dialer;
-use model::machine::{Checkpointed, Machine};
+use model::machine::{Checkpointed, Machine, PendingCheckpoint};
 use model::storage::{Column, StateBatch, StateStore, StorageError};
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -25,6 +26,8 @@ pub(crate) struct Journal {
     state_id: AtomicU64,
     store: Arc<dyn StateStore>,
     commands: Mutex<Vec<u8>>,
+    /// A test that locks it holds up the command `slow`.
+    pub(crate) slow: tokio::sync::Mutex<()>,
 }
 
 /// Where the nodes of a test are, and how one of them is.
@@ -35,6 +38,8 @@ pub(crate) struct Surroundings {
     pub(crate) has_zones: AtomicBool,
     /// Whether the disk has room for small things only.
     pub(crate) is_full: AtomicBool,
+    /// Whether the log is kept for lagging voters while the disk has room.
+    pub(crate) keeps_log: AtomicBool,
     pub(crate) snapshot_level: AtomicU32,
     /// How often that level was read.
     pub(crate) level_reads: AtomicU32,
@@ -66,7 +71,12 @@ impl Journal {
     /// The one that stands under `state_id`.
     pub(crate) fn restore(state_id: u64, store: Arc<dyn StateStore>) -> Result<Self, StorageError> {
         let commands = Mutex::new(Self::read(state_id, &*store)?);
-        Ok(Self { state_id: AtomicU64::new(state_id), store, commands })
+        Ok(Self {
+            state_id: AtomicU64::new(state_id),
+            store,
+            commands,
+            slow: tokio::sync::Mutex::default(),
+        })
     }
 
     /// Where it stands.
@@ -88,14 +98,21 @@ impl Machine for Journal {
     type Reply = usize;
 
     fn apply(&self, _index: u64, command: &[u8]) -> usize {
+        if self.is_long(command) {
+            drop(self.slow.blocking_lock());
+        }
         let mut commands = self.commands.lock();
         commands.extend_from_slice(command);
         commands.len()
     }
 
-    fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
+    fn is_long(&self, command: &[u8]) -> bool {
+        command == b"slow"
+    }
+
+    fn checkpoint(&self, batch: &mut StateBatch) -> PendingCheckpoint {
         batch.put(Column::Meta, &journal_key(self.state_id()), &self.commands.lock());
-        Checkpointed(0)
+        Checkpointed(0).into()
     }
 
     fn checkpoint_done(&self, _checkpointed: Checkpointed) {}
@@ -125,6 +142,11 @@ impl Environment for Surroundings {
 
     fn has_room(&self, bytes: usize) -> bool {
         bytes <= 4 << 10 || self.has_snapshot_room()
+    }
+
+    fn keeps_log_for(&self, _log_bytes: u64) -> Duration {
+        let keeps = self.keeps_log.load(Ordering::SeqCst) && self.has_snapshot_room();
+        if keeps { Duration::from_secs(900) } else { Duration::ZERO }
     }
 
     fn commits_conflict(&self, _group: model::machine::GroupId) {

@@ -101,9 +101,9 @@ impl Transport {
         let shared = Shared {
             cluster: Bytes::copy_from_slice(&cluster),
             node,
+            snapshot_rate: SendRate::new(environment.copy_bytes_per_second()),
             environment,
             dialer,
-            snapshot_rate: SendRate::new(),
             vote_times: VoteTimes::default(),
             links: Mutex::default(),
         };

@@ -14,8 +14,8 @@
 //! meanwhile. The log has one line when that begins and one when it ends; `varve_archive_behind_seconds` grows, and before
 //! the disk is full, writes get 503.
 //!
-//! Limits: one shipment at a time, the chunks of a few hundred series in memory, and a rest after each of them that is three
-//! times as long as the work ([`shipping`]).
+//! Limits: one shipment at a time, and the chunks of a few hundred series in memory. Unless the archive is behind, each such
+//! batch is followed by a rest ([`shipping`]).
 
 mod archive_state;
 mod damage;
@@ -105,7 +105,7 @@ pub(crate) struct HandOver {
 /// A partition with what it has to ship, as its leader sees it.
 type DueShipment = (LocalPartition, LeaderView, Shipment);
 
-/// What can give a look work although the store is unchanged: the partitions that this node leads, and the clock.
+/// The conditions that can create work although the store is unchanged: the partitions that this node leads, and the clock.
 type Conditions = (Vec<(LeaderView, Closing)>, TimestampMs);
 
 /// When to look at the store again.
@@ -422,7 +422,7 @@ impl HandOver {
         if is_awaited { Next::Soon } else { Next::Later }
     }
 
-    /// What the partition has to ship, oldest first.
+    /// The shipments that are due from a partition, oldest first.
     fn due(&self, archiver: &Archiver, local: &LocalPartition) -> Vec<DueShipment> {
         let head = local.group.machine();
         let closed = head.closed();

@@ -7,12 +7,15 @@ use std::time::Duration;
 use chassis::Tasks;
 use chassis::address::{parse_listen_address, parse_peer_address};
 use chassis::grpc::{Certificates, Dialer};
-use config::parse_ms;
+use config::{parse_bytes, parse_ms};
+use consensus::COPY_BYTES_PER_SECOND;
 
 use crate::error::Error;
 
 /// A node that was silent for so long is not waited for: its replicas are made anew on others.
 const REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
+/// Long enough for a reboot or an upgrade of a machine.
+const LOG_KEPT_FOR: Duration = Duration::from_secs(15 * 60);
 /// For so long, a node that was given up keeps others from being given up as well.
 const LOSS_MEMORY: Duration = Duration::from_secs(60 * 60);
 
@@ -59,6 +62,11 @@ pub struct ClusterConfig {
     #[arg(long = "cluster.split-series-min", default_value_t = 50_000, value_name = "COUNT")]
     pub split_series_min: u64,
 
+    /// Maximum rate at which this node sends copies of partitions to other nodes. The rest of the network and the disk is left
+    /// to writes.
+    #[arg(long = "cluster.copy-bytes-per-second", value_parser = parse_bytes::<u64>, default_value_t = COPY_BYTES_PER_SECOND)]
+    pub copy_bytes_per_second: u64,
+
     /// Failure domain of the node, such as its rack: replicas of a partition go to different zones.
     #[arg(long = "cluster.zone", value_name = "NAME")]
     pub zone: Option<String>,
@@ -77,6 +85,10 @@ pub struct ClusterConfig {
     /// a multiple of it, and an automatic split waits twice as long. Simulations have less patience.
     #[arg(skip = REPLACE_AFTER)]
     pub replace_after: Duration,
+
+    /// How long the log is kept for a voter that makes no progress. Tests shorten it to cover snapshots.
+    #[arg(skip = LOG_KEPT_FOR)]
+    pub log_kept_for: Duration,
 
     /// Another wait before an automatic split, for tests with real processes, which must not replace nodes as early.
     #[arg(skip)]

@@ -1,6 +1,7 @@
 //! What this node's Raft groups ask it: where other nodes are, who has left, and what there is room for.
 
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use chassis::problems::ProblemHandle;
 use cluster::{Leader, TopologyWatch};
@@ -9,6 +10,7 @@ use model::PartitionId;
 use proto::raft::MemoryPressure;
 use tracing::error;
 
+use crate::config::ClusterConfig;
 use crate::control_plane::lost_writes;
 use crate::control_plane::split::loopback::OWN_ADDRESS;
 use crate::gate::Gate;
@@ -28,17 +30,29 @@ pub(crate) struct NodeEnvironment {
     meta: OnceLock<Weak<Meta>>,
     /// This node, if it has no cluster address.
     alone: Option<u64>,
+    log_kept_for: Duration,
+    copy_bytes_per_second: u64,
 }
 
 impl NodeEnvironment {
     /// Nobody is known to have left yet.
     pub(crate) fn new(
+        config: &ClusterConfig,
         topology: TopologyWatch,
         gate: Gate,
         metrics: MessageMetrics,
         writes_lost: ProblemHandle,
     ) -> Self {
-        Self { topology, gate, metrics, writes_lost, meta: OnceLock::new(), alone: None }
+        Self {
+            topology,
+            gate,
+            metrics,
+            writes_lost,
+            meta: OnceLock::new(),
+            alone: None,
+            log_kept_for: config.log_kept_for,
+            copy_bytes_per_second: config.copy_bytes_per_second,
+        }
     }
 
     /// The same, for a `node` that reaches itself within its process, if there is one.
@@ -71,6 +85,16 @@ impl Environment for NodeEnvironment {
 
     fn has_room(&self, bytes: usize) -> bool {
         self.gate.has_room(bytes)
+    }
+
+    fn keeps_log_for(&self, log_bytes: u64) -> Duration {
+        // The log may take half of the space that would be spare without it.
+        let (_, spare_bytes) = self.gate.free_bytes();
+        if log_bytes < spare_bytes { self.log_kept_for } else { Duration::ZERO }
+    }
+
+    fn copy_bytes_per_second(&self) -> u64 {
+        self.copy_bytes_per_second
     }
 
     fn memory_pressure(&self) -> MemoryPressure {

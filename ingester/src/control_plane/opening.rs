@@ -119,7 +119,8 @@ async fn open_groups(
     let cluster = *identity.cluster.as_bytes();
     let topology = TopologyWatch::new(Topology { cluster, ..Topology::default() });
     let writes_lost = lost_writes::start(config.storage_path.as_deref(), context);
-    let environment = NodeEnvironment::new(topology.clone(), gate.clone(), metrics, writes_lost);
+    let environment =
+        NodeEnvironment::new(&config.cluster, topology.clone(), gate.clone(), metrics, writes_lost);
     let environment = Arc::new(environment.with_alone(loopback.is_some().then_some(identity.node)));
     let known_to_raft = Arc::<NodeEnvironment>::clone(&environment);
     let raft = RaftNode::new(identity, storage, known_to_raft, dialer);

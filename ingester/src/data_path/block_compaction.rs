@@ -1,6 +1,7 @@
-//! Schedules block compaction ([`Head::compact_blocks`]) for all replicas of this node, one bounded step at a time.
+//! Schedules block compaction ([`Head::compact_blocks`]) for all replicas of this node, in bounded steps.
 //!
-//! Replicas take turns, and each begins with its newest window, so recent data is converted first after an upgrade.
+//! Each replica with work has a task. These take turns, as many at a time as cores and memory allow. Each begins with its
+//! newest window, so recent data is converted first after an upgrade.
 //!
 //! A step takes locks that writes need, in the head and in the state store. On a thread with a low priority it could hold them
 //! while it waits for a core. So it runs at normal priority, and yields by pausing between steps.
@@ -11,14 +12,15 @@
 mod progress;
 
 use std::collections::BTreeMap;
+use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::{Backoff, Context, Ticker, blocking};
-use head::Head;
+use chassis::{Backoff, Context, Tasks, blocking};
+use head::{CompactionStep, Head};
 use model::PartitionId;
 use model::storage::StorageError;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -41,17 +43,41 @@ const BACKLOG_SPEEDUP: u32 = 8;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// A step that takes longer than this was mostly waiting for the disk.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The part of the memory limit that allows one turn. A step takes a few percent of it.
+const TURN_MEMORY_BYTES: u64 = 3 << 30;
+
+/// Takes one step of a replica. Tests wrap [`Head::compact_blocks`] to hold a step.
+type StepFunction =
+    Arc<dyn Fn(&Head) -> Result<Option<CompactionStep>, StorageError> + Send + Sync>;
 
 /// The schedule of one node.
-#[derive(Debug)]
 pub(crate) struct BlockCompaction {
-    partitions: LocalPartitions,
+    shared: Shared,
     status: NodeStatus,
+    /// The task of a replica holds its lock.
+    replicas: BTreeMap<PartitionId, Arc<Mutex<ReplicaSchedule>>>,
+    level_retry: Retry,
+}
+
+/// The state that the tasks of all replicas share.
+#[derive(Clone)]
+struct Shared {
+    partitions: LocalPartitions,
     gate: Gate,
     metrics: CompactionMetrics,
-    replicas: BTreeMap<PartitionId, ReplicaSchedule>,
-    level_retry: Retry,
-    progress: ProgressLog,
+    progress: Arc<parking_lot::Mutex<ProgressLog>>,
+    /// A turn includes the pause after its step, so these also limit the use of cores.
+    turns: Arc<Semaphore>,
+    /// Locked during an extra checkpoint, because several would need too much memory.
+    checkpoint: Arc<Mutex<()>>,
+    take_step: StepFunction,
+}
+
+/// Compacts one replica.
+struct ReplicaTask {
+    id: PartitionId,
+    shared: Shared,
+    schedule: OwnedMutexGuard<ReplicaSchedule>,
     /// Locked during a step, which continues when its future is dropped.
     step: Arc<Mutex<()>>,
 }
@@ -69,55 +95,68 @@ struct ReplicaSchedule {
 #[derive(Debug, Default)]
 struct Retry(Option<(Instant, Backoff)>);
 
+/// The number of replicas that are compacted at a time: one for every two cores, if there is enough memory.
+fn turns_max(cores: usize, memory_limit_bytes: u64) -> usize {
+    let fitting = usize::try_from(memory_limit_bytes / TURN_MEMORY_BYTES).unwrap_or(usize::MAX);
+    (cores / 2).min(fitting).max(1)
+}
+
 impl BlockCompaction {
     pub(crate) fn new(partitions: LocalPartitions, status: NodeStatus, gate: Gate) -> Self {
-        let (metrics, replicas, level_retry, progress, step) = Default::default();
-        Self { partitions, status, gate, metrics, replicas, level_retry, progress, step }
+        let shared = Shared {
+            partitions,
+            gate,
+            metrics: CompactionMetrics::default(),
+            progress: Arc::default(),
+            turns: Arc::new(Semaphore::new(1)),
+            checkpoint: Arc::default(),
+            take_step: Arc::new(Head::compact_blocks),
+        };
+        Self { shared, status, replicas: BTreeMap::new(), level_retry: Retry::default() }
     }
 
-    /// Registers the metrics, and starts the task if `is_enabled`.
+    /// Registers the metrics, and starts the schedule if `is_enabled`.
     pub(crate) fn start(mut self, is_enabled: bool, context: &Context) {
-        self.metrics = CompactionMetrics::register(&mut context.metrics.lock());
+        self.shared.metrics = CompactionMetrics::register(&mut context.metrics.lock());
         if !is_enabled {
             return;
         }
-        let (ticker, stopping) = (context.tasks.ticker(), context.tasks.stopping());
-        context.tasks.spawn("block compaction", async move {
-            tokio::select! {
-                biased;
-                () = stopping => {}
-                () = self.run(ticker) => {}
-            }
-            // The state store stays open until the last step ends.
-            drop(self.step.lock().await);
-        });
+        // A simulation must not depend on the machine.
+        if !blocking::is_in_turn() {
+            let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+            let limit_bytes = context.memory.limit_bytes().unwrap_or(u64::MAX);
+            self.shared.turns = Arc::new(Semaphore::new(turns_max(cores, limit_bytes)));
+        }
+        context.tasks.spawn_until_stopping("block compaction", self.run(context.tasks.clone()));
     }
 
-    async fn run(&mut self, ticker: Ticker) {
+    async fn run(mut self, tasks: Tasks) {
         loop {
-            ticker.next(POLL_INTERVAL).await;
-            while self.round().await {}
+            tasks.ticker().next(POLL_INTERVAL).await;
+            if self.has_work().await {
+                self.start_replicas(&tasks);
+            }
         }
     }
 
-    /// Gives each replica one turn. Returns whether any made progress.
-    pub(crate) async fn round(&mut self) -> bool {
-        let pending = pending_windows(&self.partitions.all());
-        self.progress.report(pending);
-        if pending == 0 || !self.ensure_level().await {
-            return false;
+    /// Returns whether any window is pending, and may be compacted.
+    pub(crate) async fn has_work(&mut self) -> bool {
+        let pending = pending_windows(&self.shared.partitions.all());
+        self.shared.progress.lock().report(pending);
+        pending > 0 && self.ensure_level().await
+    }
+
+    /// Starts a task for each replica that has pending windows and no task.
+    fn start_replicas(&mut self, tasks: &Tasks) {
+        let all = self.shared.partitions.all();
+        self.replicas.retain(|id, _| all.iter().any(|local| local.id == *id));
+        for local in all.iter().filter(|local| pending_windows(std::slice::from_ref(local)) > 0) {
+            let schedule = Arc::clone(self.replicas.entry(local.id).or_default());
+            let Ok(schedule) = schedule.try_lock_owned() else { continue };
+            let shared = self.shared.clone();
+            let task = ReplicaTask { id: local.id, shared, schedule, step: Arc::default() };
+            tasks.spawn("replica compaction", task.run(tasks.stopping()));
         }
-        let ids: Vec<PartitionId> = self.partitions.all().iter().map(|local| local.id).collect();
-        self.replicas.retain(|id, _| ids.binary_search(id).is_ok());
-        let mut has_progress = false;
-        for id in ids {
-            // Blocks need space before that of their chunks is free.
-            if self.gate.is_disk_full() {
-                return false;
-            }
-            has_progress |= self.turn(id).await;
-        }
-        has_progress
     }
 
     /// Returns whether this node may store blocks, and tries to raise the feature level if not.
@@ -132,53 +171,71 @@ impl BlockCompaction {
         }
         is_stored()
     }
+}
 
-    /// Takes a replica's next step, or the checkpoint that it waits for. Returns whether it did.
-    async fn turn(&mut self, id: PartitionId) -> bool {
-        let partitions = &self.partitions;
-        let Some(LocalPartition { group, .. }) = partitions.get(id) else { return false };
+impl ReplicaTask {
+    /// Ends with the first turn that makes no progress.
+    async fn run(mut self, stopping: impl Future<Output = ()>) {
+        tokio::select! {
+            biased;
+            () = stopping => {}
+            () = async { while self.turn().await {} } => {}
+        }
+        // The state store stays open until the last step ends.
+        drop(self.step.lock().await);
+    }
+
+    /// Waits for a turn. Then takes the next step, or the checkpoint that it waits for. Returns whether it did.
+    async fn turn(&mut self) -> bool {
+        let Ok(_turn) = Arc::clone(&self.shared.turns).acquire_owned().await else { return false };
+        let Shared { partitions, gate, checkpoint, .. } = &self.shared;
+        let Some(LocalPartition { group, .. }) = partitions.get(self.id) else { return false };
         let head = Arc::clone(group.machine());
-        let (backlog, replica) = (head.compaction_backlog(), self.replicas.entry(id).or_default());
+        let backlog = head.compaction_backlog();
         // A replica that is closed after this check is not deleted while `head` is held.
-        let is_open = partitions.get(id).is_some_and(|local| Arc::ptr_eq(&local.group, &group));
-        if !is_open || !replica.retry.is_over(Instant::now()) {
+        let is_open =
+            partitions.get(self.id).is_some_and(|local| Arc::ptr_eq(&local.group, &group));
+        // Blocks need space before that of their chunks is free.
+        if !is_open || gate.is_disk_full() || !self.schedule.retry.is_over(Instant::now()) {
             return false;
         }
         if backlog.due > 0 {
             let speedup = if backlog.due > 1 { BACKLOG_SPEEDUP } else { 1 };
             return self.compact(head, speedup).await;
         }
+        let Ok(_checkpoint) = checkpoint.try_lock() else { return false };
         // When memory is short, regular checkpoints are frequent. They also report failures.
         backlog.awaiting_checkpoint > 0
-            && !self.gate.lacks_memory_for(0)
-            && replica.begin_checkpoint(head.applied(), Instant::now())
+            && !gate.lacks_memory_for(0)
+            && self.schedule.begin_checkpoint(head.applied(), Instant::now())
             && group.checkpoint().await.is_ok()
     }
 
     /// Takes one step, and pauses. Returns whether there was one.
     async fn compact(&mut self, head: Arc<Head>, speedup: u32) -> bool {
-        let (id, began) = (head.partition(), Instant::now());
+        let began = Instant::now();
         let running = Arc::clone(&self.step).lock_owned().await;
+        let take_step = Arc::clone(&self.shared.take_step);
         let step = blocking::run(move || {
-            let step = head.compact_blocks();
+            let step = take_step(&head);
             drop((head, running));
             step
         });
         let step = step.await.unwrap_or(Err(StorageError::Closed));
-        let (duration, retry) = (began.elapsed(), &mut self.replicas.entry(id).or_default().retry);
+        let duration = began.elapsed();
         match step {
             Ok(Some(step)) => {
-                *retry = Retry::default();
-                self.metrics.completed(&step, duration);
-                self.progress.add(&step);
+                self.schedule.retry = Retry::default();
+                self.shared.metrics.completed(&step, duration);
+                self.shared.progress.lock().add(&step);
                 tokio::time::sleep((duration / speedup).clamp(PAUSE_MIN, PAUSE_MAX)).await;
                 true
             }
             Ok(None) => false,
             Err(error) => {
-                self.metrics.failed();
-                if retry.fail(Instant::now()) {
-                    warn!(partition = id.0, %error, "block compaction failed; will retry");
+                self.shared.metrics.failed();
+                if self.schedule.retry.fail(Instant::now()) {
+                    warn!(partition = self.id.0, %error, "block compaction failed; will retry");
                 }
                 false
             }
@@ -216,28 +273,4 @@ impl Retry {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn extra_checkpoints_are_rare_and_only_follow_a_pause_in_writes() {
-        let (start, mut replica) = (Instant::now(), ReplicaSchedule::default());
-        let is_due = |second: &u64| {
-            replica.begin_checkpoint(5.min(*second), start + Duration::from_secs(*second))
-        };
-        assert_eq!((0..30).filter(is_due).collect::<Vec<_>>(), [6, 16, 26]);
-    }
-
-    #[test]
-    fn retries_slow_down_to_one_a_minute() {
-        let (start, mut retry, mut attempts) = (Instant::now(), Retry::default(), Vec::new());
-        for second in 0..200 {
-            let now = start + Duration::from_secs(second);
-            if retry.is_over(now) {
-                assert_eq!(retry.fail(now), second == 0);
-                attempts.push(second);
-            }
-        }
-        assert_eq!(attempts, [0, 1, 3, 7, 15, 31, 63, 123, 183]);
-    }
-}
+mod tests;

@@ -4,14 +4,16 @@
 //!  run(fragment) ─► caller, or workers ─► promql::run over the head's RemainingFragment ─► messages ─► stream
 //! ```
 //!
-//! [`schedule`] decides which thread computes which head.
+//! [`schedule`] decides which thread computes which head. A large selection is divided further, into [`ranges`].
 //!
 //! Workers block: on locks, on the store, and on a reader that is slower than they are ([`backlog`], [`worker_pool`]).
 //! They learn that the reader is gone from the channel, and stop at the next tile or block.
 
 mod backlog;
 mod bound_head;
+mod in_order;
 mod job_rt;
+mod ranges;
 mod schedule;
 mod worker_pool;
 
@@ -35,6 +37,7 @@ use tokio::time::Instant;
 
 use crate::config::Config;
 use backlog::Backlog;
+use ranges::RangeSizes;
 use worker_pool::WorkerPool;
 
 /// Where the threads of a fragment send their results.
@@ -49,8 +52,10 @@ pub(crate) struct QueryLimits {
     pub(crate) bytes_max: usize,
     /// How long it may take.
     pub(crate) timeout: Duration,
-    /// Heads that it may read at a time; the number of cores.
+    /// Heads, or ranges of them, that it may read at a time; the number of cores.
     pub(crate) workers: usize,
+    /// How it divides a large selection.
+    pub(crate) ranges: RangeSizes,
     /// The workers of all fragments of this node.
     pub(crate) pool: WorkerPool,
     /// What all of them share with the rest of the process.
@@ -111,9 +116,10 @@ impl QueryLimits {
     pub(crate) fn of(config: &Config, memory: ProcessMemory) -> Self {
         Self {
             samples_max: config.query_samples_max,
-            bytes_max: usize::try_from(config.query_bytes_max).unwrap_or(usize::MAX),
+            bytes_max: usize::try_from(config.query_bytes()).unwrap_or(usize::MAX),
             timeout: Duration::from_millis(config.query_timeout_ms),
             workers: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+            ranges: RangeSizes::default(),
             pool: WorkerPool::default(),
             memory,
         }

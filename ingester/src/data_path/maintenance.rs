@@ -1,10 +1,7 @@
-//! What runs beside reads and writes: checkpoints, and dropping what is past its retention. With that, heads seal what
-//! idle series hold open, so it goes on where samples leave for an archive, and drops nothing that the archive lacks.
+//! Starts the maintenance beside reads and writes, and drops what is past its retention.
 //!
-//! Checkpoints of the partitions are spread over the interval; a partition that has logged much gets
-//! its own earlier, so that a restart never has much to replay, and so does one that has chunks to delete. One at a time
-//! is written, whatever falls due: a checkpoint of many new series is held in memory twice until it is flushed. One that
-//! fails is taken again until there is one, or the log would grow forever.
+//! The same command seals the open chunks of idle series. So it is also issued where samples leave for an archive, and then
+//! drops nothing that the archive lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,9 +18,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::data_path::checkpoints::Checkpointing;
 use crate::data_path::cleanup;
 use crate::data_path::retention_agreement::RetentionAgreement;
-use crate::gate::Gate;
 use crate::local_node::LocalNode;
 use crate::meta::access::MetaAccess;
 use crate::meta::placement;
@@ -34,16 +31,6 @@ use crate::partitions::retention::{
 };
 use crate::partitions::{LocalPartition, LocalPartitions};
 
-/// Between two looks at how much was logged.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The same while no partition has logged anything since its last checkpoint.
-const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-/// After a checkpoint that failed: it costs as much as one that does not.
-const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// So many times as often checkpoints come while disk or memory run short: each makes some room.
-const PRESSURE_SPEEDUP: u32 = 4;
-/// A checkpoint of new series takes up to so many times the size of their log: it is copied on its way into RocksDB.
-const CHECKPOINT_COPIES: u64 = 4;
 /// Between two looks at what is past its retention.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 /// What is past its retention is looked at again after this long even if no time passes in the
@@ -55,16 +42,10 @@ const RETENTION_INTERVAL_MAX: Duration = Duration::from_secs(60);
 pub(crate) fn start(node: &LocalNode) -> Arc<RetentionAgreement> {
     let (archive, opened) = (node.archive.clone(), Arc::new(RetentionAgreement::open(node)));
     node.status.add_source(Arc::<RetentionAgreement>::clone(&opened));
-    let (partitions, gate) = (node.partitions.clone(), node.gate.clone());
-    let (config, tasks) = (&node.config, &node.context.tasks);
+    let partitions = node.partitions.clone();
+    let tasks = &node.context.tasks;
     let ticker = tasks.ticker();
-    let interval = Duration::from_millis(config.checkpoint_interval_ms);
-    let checkpoints = Checkpointing {
-        partitions: partitions.clone(),
-        gate,
-        interval,
-        log_bytes: config.checkpoint_log_bytes,
-    };
+    let checkpoints = Checkpointing::new(&node.config, partitions.clone(), node.gate.clone());
     tasks.spawn_until_stopping("checkpoint", checkpoints.run(ticker));
     tasks.spawn_until_stopping("sweep", cleanup::run(partitions.clone(), ticker));
     let (current, clock) = (node.retention.clone(), Arc::clone(&node.context.clock));
@@ -84,21 +65,6 @@ pub(crate) fn start(node: &LocalNode) -> Arc<RetentionAgreement> {
     opened
 }
 
-struct Checkpointing {
-    partitions: LocalPartitions,
-    gate: Gate,
-    interval: Duration,
-    log_bytes: u64,
-}
-
-/// When a partition gets its next checkpoint.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Due {
-    at: Instant,
-    /// The last one failed. However much is logged, the next one does not come earlier.
-    has_failed: bool,
-}
-
 struct Retention {
     partitions: LocalPartitions,
     routes: RoutingTableWatch,
@@ -110,71 +76,6 @@ struct Retention {
     led: Mutex<BTreeSet<PartitionId>>,
     meta: MetaAccess,
     sizes: Mutex<SizeCounter>,
-}
-
-impl Checkpointing {
-    async fn run(self, ticker: Ticker) {
-        let mut dues = BTreeMap::new();
-        loop {
-            let partitions = self.partitions.all();
-            dues.retain(|id, _| partitions.iter().any(|local| local.id == *id));
-            let count = u32::try_from(partitions.len()).unwrap_or(u32::MAX).max(1);
-            let (interval, log_bytes) = self.pace();
-            for (place, local) in (1..).zip(&partitions) {
-                let first = || Due::at(Instant::now() + interval / count * place);
-                let due = dues.entry(local.id).or_insert_with(first);
-                let logged = local.group.logged_bytes();
-                let frees_disk = logged > 0 && local.group.machine().awaits_checkpoint();
-                let has_much = logged >= log_bytes || frees_disk;
-                if due.has_come(Instant::now(), has_much) {
-                    let next = Due::at(Instant::now() + interval);
-                    *due = checkpoint(local, *due).await.unwrap_or(next);
-                }
-            }
-            let is_idle = partitions.into_iter().all(|local| local.group.logged_bytes() == 0);
-            ticker.next(if is_idle { IDLE_INTERVAL } else { POLL_INTERVAL }).await;
-        }
-    }
-
-    /// How long until a partition's next checkpoint, and how much it may log until then.
-    fn pace(&self) -> (Duration, u64) {
-        let times = if self.gate.is_near() { PRESSURE_SPEEDUP } else { 1 };
-        // Smaller checkpoints have to begin while there is still room for one of the full size.
-        let is_short = self.gate.lacks_memory_for(self.log_bytes.saturating_mul(CHECKPOINT_COPIES));
-        let parts = if is_short { PRESSURE_SPEEDUP } else { times };
-        (self.interval / times, self.log_bytes / u64::from(parts))
-    }
-}
-
-/// Writes what was logged since the last time, if anything was. Tells when to try again if that fails.
-async fn checkpoint(local: &LocalPartition, due: Due) -> Option<Due> {
-    let bytes = local.group.take_logged_bytes();
-    if bytes == 0 {
-        // The reconciler reports and restarts a replica that has stopped.
-        local.group.purge_idle().await.ok();
-        return None;
-    }
-    let partition = local.id.0;
-    let Err(error) = local.group.checkpoint().await else {
-        if due.has_failed {
-            info!(partition, "checkpointing resumed");
-        }
-        return None;
-    };
-    warn!(partition, %error, "no checkpoint could be taken");
-    local.group.return_logged_bytes(bytes);
-    Some(Due { at: Instant::now() + RETRY_INTERVAL, has_failed: true })
-}
-
-impl Due {
-    const fn at(at: Instant) -> Self {
-        Self { at, has_failed: false }
-    }
-
-    /// Whether it is time; earlier if the partition `has_much` in its log.
-    fn has_come(self, now: Instant, has_much: bool) -> bool {
-        now >= self.at || has_much && !self.has_failed
-    }
 }
 
 impl Retention {
@@ -348,48 +249,9 @@ mod tests {
     use model::{Cut, Region};
 
     use super::*;
-    use crate::gate::{Disk, Measure};
     use crate::meta::table::Partition;
 
     const FIRST: PartitionId = PartitionId(0);
-
-    #[derive(Debug)]
-    struct Resident(u64);
-
-    impl Measure for Resident {
-        fn disk(&self) -> Option<Disk> {
-            None
-        }
-
-        fn memory_bytes(&self) -> Option<u64> {
-            Some(self.0)
-        }
-    }
-
-    #[test]
-    fn checkpoints_get_smaller_while_there_is_still_memory_for_a_large_one() {
-        let pace = |used_mib: u64| {
-            let gate = Gate::new(Box::new(Resident(used_mib << 20)), 850 << 20);
-            gate.measure();
-            let (partitions, interval) = (LocalPartitions::default(), Duration::from_secs(60));
-            let (interval, bytes) =
-                Checkpointing { partitions, gate, interval, log_bytes: 48 << 20 }.pace();
-            (interval.as_secs(), bytes >> 20)
-        };
-        assert_eq!([600, 610, 801].map(pace), [(60, 48), (60, 12), (15, 12)]);
-    }
-
-    #[test]
-    fn a_full_log_brings_a_checkpoint_forward_unless_the_last_one_has_failed() {
-        let (now, at) = (Instant::now(), Instant::now() + RETRY_INTERVAL);
-        for (has_failed, has_much, expected) in
-            [(false, false, false), (false, true, true), (true, true, false)]
-        {
-            let due = Due { at, has_failed };
-            assert_eq!(due.has_come(now, has_much), expected, "{due:?} {has_much}");
-            assert!(due.has_come(at, false), "{due:?}");
-        }
-    }
 
     /// A table with one partition and a replication factor of 1. Each replica has the ID of its node.
     fn table(replicas: &[u64], leaving: &[u64]) -> Table {

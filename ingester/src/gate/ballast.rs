@@ -23,7 +23,7 @@ use super::{Disk, Gate};
 const BYTES_MAX: u64 = 1 << 30;
 /// It takes at most 1 % of the volume.
 const DIVISOR: u64 = 100;
-/// It grows in such steps. One is enough to flush the log's WAL and both write buffers.
+/// It grows in such steps. One is enough to flush the log's WAL, which a start needs.
 const STEP_BYTES: u64 = 32 << 20;
 /// It has room to rewrite this fraction of the chunks and blocks: about one window of a day.
 const CHUNKS_DIVISOR: u64 = 12;

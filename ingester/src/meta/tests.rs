@@ -68,7 +68,7 @@ fn what_is_restored_is_what_was_written() {
     let meta = restore(1, &store);
     apply(&meta, &bootstrap());
     let mut batch = store.batch();
-    meta.checkpoint(&mut batch);
+    meta.checkpoint(&mut batch).complete(&mut batch).unwrap();
     store.write(batch).unwrap();
     let restored = restore(1, &store);
     assert_eq!(restored.table(), meta.table());

@@ -37,7 +37,7 @@ pub(super) struct Invariants {
 }
 
 impl Invariants {
-    /// Starts anew, without a site whose partitions are about to start empty.
+    /// Empty invariants that exclude the site `lost`, whose partitions are about to start empty.
     pub(super) fn without(lost: usize) -> Self {
         Self { lost: BTreeSet::from([lost]), ..Self::default() }
     }

@@ -155,9 +155,11 @@ impl Site {
             insecure_internal: true,
             replace_after: REPLACE_AFTER,
             loss_memory: LOSS_MEMORY,
+            log_kept_for: Duration::from_secs(seed % 3 * 5),
             split_series_min: shape.split_series_min.unwrap_or_default(),
             ..ClusterConfig::default()
         };
+        let defaults = Config::default();
         let config = Config {
             partitions: shape.partitions,
             cluster,
@@ -165,18 +167,14 @@ impl Site {
             checkpoint_interval_ms: 2_000,
             write_timeout_ms: 2_000,
             // With an archive, samples are days old when they are written, and some come days late.
-            retention_time: if shape.has_archive {
-                RETENTION
-            } else {
-                Config::default().retention_time
-            },
+            retention_time: if shape.has_archive { RETENTION } else { defaults.retention_time },
             has_archive: shape.has_archive,
             archive_copy_interval: if shape.scales() {
                 COPY_INTERVAL
             } else {
-                Config::default().archive_copy_interval
+                defaults.archive_copy_interval
             },
-            ..Config::default()
+            ..defaults
         };
         Arc::new(Self {
             name: format!("node-{}", at + 1),

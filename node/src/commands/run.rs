@@ -48,9 +48,14 @@ const WORKER_THREADS_MAX: usize = 4_096;
 pub(crate) fn run(mut config: Config, report_variables: fn()) -> anyhow::Result<()> {
     check_storage_path(&config.storage.storage_path)?;
     config.read_zone_file()?;
-    config.cluster.split_wait = split_wait_of_test();
+    config.cluster.split_wait = duration_of_test("VARVE_TEST_SPLIT_WAIT_MS");
+    if let Some(kept_for) = duration_of_test("VARVE_TEST_LOG_KEPT_MS") {
+        config.cluster.log_kept_for = kept_for;
+    }
+    let limit_bytes = Some(config.ingester.memory_limit).filter(|bytes| *bytes > 0);
+    config.querier.memory_limit_bytes = limit_bytes;
     let (runtime, log_level) = prepare(&config.log, config.querier.concurrency_max)?;
-    let memory = ProcessMemory::new(Some(config.ingester.memory_limit).filter(|bytes| *bytes > 0));
+    let memory = ProcessMemory::new(limit_bytes);
     let context = Context { log_level: Some(log_level), memory, ..Context::system() };
     runtime.block_on(live(config, context, report_variables))
 }
@@ -79,9 +84,9 @@ pub(crate) fn prepare(
     Ok((runtime, log_level))
 }
 
-/// Tests with real processes cannot wait ten minutes for a split.
-fn split_wait_of_test() -> Option<Duration> {
-    let value = std::env::var_os("VARVE_TEST_SPLIT_WAIT_MS")?;
+/// Tests with real processes cannot wait many minutes for a split, or until a log is purged.
+fn duration_of_test(variable: &str) -> Option<Duration> {
+    let value = std::env::var_os(variable)?;
     value.to_str()?.parse().ok().map(Duration::from_millis)
 }
 

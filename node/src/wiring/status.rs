@@ -17,6 +17,7 @@ use axum::response::Response;
 use axum::routing::get;
 use chassis::access::Right;
 use chassis::routes::RouteAccess;
+use chassis::sizing::MachineDefaults;
 use chassis::{Context, Routes, process, status};
 use compactor::StoredRetention;
 use model::calendar::rfc3339;
@@ -131,9 +132,14 @@ impl Status {
         let (ingester, clock) = (&config.ingester, Arc::clone(&context.clock));
         let retention = ShownRetention::new(config, stored);
         let mut flags = config.flags.values.clone();
-        for (name, bytes) in config.gateway.size_flags() {
+        let machine = MachineDefaults::within(context.memory.limit_bytes());
+        let of_machine = [
+            ("scrape.held-bytes-max", machine.held_scrapes_bytes),
+            ("rules.max-concurrent-evals", machine.rule_evaluations),
+        ];
+        for (name, default) in config.gateway.size_flags().into_iter().chain(of_machine) {
             if !config.flags.is_given(name) {
-                flags.insert(name.to_owned(), bytes.to_string());
+                flags.insert(name.to_owned(), default.to_string());
             }
         }
         Self {

@@ -33,7 +33,12 @@ fn the_status_shows_the_defaults_of_numeric_flags() {
     let flags = node.json("/api/v1/status/flags");
     assert_eq!(flags["gateway.request-bytes-max"], "33554432");
     assert_eq!(flags["gateway.decoded-bytes-max"], "33554432");
-    for name in ["gateway.in-flight-bytes-max", "limits.alerts-max", "rules.max-concurrent-evals"] {
+    for name in [
+        "gateway.in-flight-bytes-max",
+        "limits.alerts-max",
+        "rules.max-concurrent-evals",
+        "scrape.held-bytes-max",
+    ] {
         assert!(flags[name].as_str().unwrap().parse::<u64>().is_ok(), "{name}");
     }
 }

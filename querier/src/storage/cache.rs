@@ -19,8 +19,8 @@
 //! `w` of its partition's log before it was acknowledged, and the partition reads its state for the query after that:
 //! at an entry `r ≥ w`. The cached answer was right at an entry `k`. If `k ≥ w`, it includes the write. If `k < w`,
 //! the write is among the changes since `k`, and the partition knows the oldest instant that any of them touched. It
-//! lets the caller keep only steps that look at nothing from that instant on. It decides that under the same lock
-//! under which it selects the samples for the other steps, so the whole answer is as of `r`, which is noted with it.
+//! lets the caller keep only steps that look at nothing from that instant on. It decides that at the instant
+//! at which it selects the samples for the other steps, so the whole answer is as of `r`, which is noted with it.
 //! Steps that look at what retention has deleted since are computed anew. A partition that has restarted, or another
 //! replica, has no record of the changes since `k` and sends all steps. This needs no clock, and no round trip beyond
 //! the one that every fragment makes.

@@ -66,8 +66,10 @@ impl Dispatcher {
     /// The right to write for a tenant, if this process sends its notifications.
     pub(crate) fn fence(&self, tenant: &TenantId) -> Option<Fence> {
         let unit: Arc<str> = RecordKind::Notify.key(tenant, &[]).into();
+        // Freshness is read first, because the reply that renews a lease may take the tenant away.
+        let is_fresh = self.lease.is_fresh();
         let term = *self.lease.units().borrow().get(&unit)?;
-        self.lease.is_fresh().then_some(Fence { unit, term })
+        is_fresh.then_some(Fence { unit, term })
     }
 
     /// Ensures that recorded built-in alerts have an owner, which resolves them. A restore or recovery can leave them without

@@ -163,6 +163,37 @@ async fn a_group_that_is_gone_ends_and_so_do_its_alerts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_series_of_a_removed_group_end_at_its_query_offset() {
+    let rules = RULES.replace("name: g", "name: g\n  query_offset: 10m");
+    let site = RulerSite::start(&rules);
+    site.samples.add("up a", -1000, 4000, 1.0);
+    site.at(200).await;
+    site.reload(&rules.replace("name: g", "name: renamed"));
+    site.at(400).await;
+    let shown = site.samples.shown("job:up:sum");
+    assert!(!shown[0].contains(":end"), "the renamed group continues the series: {shown:?}");
+    site.reload("groups: []");
+    site.at(500).await;
+    let shown = site.samples.shown("job:up:sum");
+    let end = shown[0].rsplit(' ').next().unwrap().strip_suffix(":end").unwrap();
+    assert!((-200.0..-170.0).contains(&end.parse::<f64>().unwrap()), "{shown:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_that_moves_to_a_smaller_query_offset_gets_no_staleness_marker() {
+    let with_offset = |name: &str, offset: &str| {
+        RULES.replace("name: g", &format!("name: {name}\n  query_offset: {offset}"))
+    };
+    let site = RulerSite::start(&with_offset("g", "3m"));
+    site.samples.add("up a", -1000, 4000, 1.0);
+    site.at(200).await;
+    site.reload(&with_offset("renamed", "0s"));
+    site.at(400).await;
+    let shown = site.samples.shown("job:up:sum");
+    assert!(!shown[0].contains(":end"), "{shown:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_alerts_of_a_prometheus_go_on_from_their_series() {
     let rules = RULES.replace("for: 1m", "for: 20m");
     let site = RulerSite::start(&rules);

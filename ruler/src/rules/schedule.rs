@@ -234,7 +234,7 @@ impl Schedule {
         });
     }
 
-    /// Ends the series of a group that is gone from the cluster, but for those with which another one goes on.
+    /// Marks the series of a removed group as stale, except those that another group continues.
     fn end_later(self: &Arc<Self>, owned: Arc<OwnedGroup>) {
         let (schedule, gone_ms) = (Arc::clone(self), self.runner.now_ms());
         self.runner.context.tasks.spawn_until_stopping("rule-group-end", async move {
@@ -246,23 +246,24 @@ impl Schedule {
 
     async fn end_series(&self, owned: &OwnedGroup, gone_ms: TimestampMs) {
         let state = owned.state();
-        let (series, tenant) = (state.series(), &state.group.id.tenant);
+        let series = state.series();
+        let tenant = &state.group.id.tenant;
+        let end_ms = gone_ms - state.group.query_offset_ms;
         let names: HashSet<&str> = series.iter().map(Labels::metric_name).collect();
         let mut renewed = HashSet::new();
         for name in names {
             let selector = Labels::from_pairs([(METRIC_NAME, name)]);
-            let now = Grid::instant(self.runner.now_ms());
-            // Only those with a sample since then.
-            let (seconds, ms) = (gone_ms / 1000, gone_ms % 1000);
-            let text = format!("{selector} and timestamp({selector}) > {seconds}.{ms:03}");
-            match self.runner.select(tenant, text, now).await {
+            let now_ms = self.runner.now_ms();
+            // A later sample shows that another group continues the series, with the same or a smaller query offset.
+            let text = format!("last_over_time({selector}[{}ms])", (now_ms - end_ms).max(1));
+            match self.runner.select(tenant, text, Grid::instant(now_ms)).await {
                 Ok(found) => renewed.extend(found.into_iter().map(|series| series.labels)),
-                // Without an answer they end by themselves after five minutes.
+                // Without a marker, the series become stale after five minutes.
                 Err(_) => return,
             }
         }
         let ended: Vec<Labels> = series.difference(&renewed).cloned().collect();
         info!(group = %state.group.id, series = ended.len(), "marking series of a removed group as stale");
-        self.runner.end_series(tenant, &ended, gone_ms).await;
+        self.runner.end_series(tenant, &ended, end_ms).await;
     }
 }

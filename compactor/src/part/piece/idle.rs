@@ -28,6 +28,9 @@ const SMALL_RANGE_DIVISOR: u64 = 128;
 /// Metrics differ in cost, so threads finish closer together with more than one range each.
 const RANGES_PER_THREAD: u64 = 2;
 
+/// The most ranges into which a day is divided for the sake of threads. Each adds a file to every table.
+const EVEN_RANGES_MAX: u64 = 16;
+
 /// The bounds of the wait for a range. Shipments are not merged meanwhile, so a busy machine must not stall an import.
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 const TIMEOUT_MAX: Duration = Duration::from_mins(10);
@@ -55,19 +58,20 @@ impl PieceMerge {
         resources: &MergeResources,
         ranges: &mut Vec<MetricRange>,
     ) -> Result<Vec<[Rewritten; 2]>, Failure> {
-        let (work, threads) = (self.work(), resources.workers.idle_threads());
+        let work = self.work();
+        let threads = resources.archive.workers.idle_threads();
         if ranges.is_empty() || work < resources.range_bytes / SMALL_DAY_DIVISOR {
             return Ok(Vec::new());
         }
         let count = work / resources.range_bytes.div_ceil(SMALL_RANGE_DIVISOR);
-        let count = count.min(RANGES_PER_THREAD * threads as u64);
+        let count = count.min(RANGES_PER_THREAD * threads as u64).min(EVEN_RANGES_MAX);
         if threads > 1 && count > ranges.len() as u64 {
             *ranges = Box::pin(self.even_cuts(count)).await?.split(ranges);
         }
         let piece = Arc::clone(self);
         let merge = move |metrics| async move { Box::pin(range::merge(&piece, &metrics)).await };
         let timeout = Duration::from_micros(work).clamp(TIMEOUT_MIN, TIMEOUT_MAX);
-        resources.workers.run_when_idle(ranges, timeout, merge).await
+        resources.archive.workers.run_when_idle(ranges, timeout, merge).await
     }
 
     /// A byte of the files that are rewritten counts as a sample.

@@ -27,7 +27,7 @@ pub struct StateOrphan {
     pub lineage: u32,
     /// Whether it has only the secret records that an earlier merge could not read.
     pub is_remainder: bool,
-    /// Its content.
+    /// The state that the orphan holds.
     pub stored: StoredState,
 }
 

@@ -53,7 +53,6 @@ impl DeltaTable {
     ///
     /// # Errors
     /// When the store fails, or the log is not whole. The next clean-up goes on.
-    #[chassis::boxed]
     pub async fn clean_up(&self) -> Result<CleanedUp, DeltaError> {
         // What is garbage now stays garbage: no commit names a file that old, and no name is used again. So it does not
         // matter how much time passes after this.
@@ -79,6 +78,10 @@ impl DeltaTable {
         }
         self.delete(garbage).await?;
         done.log_objects = self.clean_up_log(now_ms).await?;
+        if table.needs_empty_commit(now_ms) {
+            // Removed files count until a later commit, and a full table rejects every commit that adds a file.
+            self.commit(&delete_files(&table, &[])).await?;
+        }
         Ok(done)
     }
 

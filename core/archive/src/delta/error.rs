@@ -5,6 +5,7 @@ use object_store::path::Path;
 
 use super::change::ChangeError;
 use super::commit::ObjectError;
+use super::snapshot::Contradiction;
 use crate::store;
 
 /// Why a table cannot be read or written.
@@ -132,6 +133,11 @@ impl DeltaError {
     fn class(&self) -> (FailureKind, &'static str) {
         match self {
             Self::Store { source, .. } => store::class(source),
+            // Retryable, because merges would otherwise quarantine every day until the table has room.
+            Self::Refused {
+                source: ChangeError::Contradiction(Contradiction::TooManyFiles { .. }),
+                ..
+            } => (FailureKind::Unavailable, "err-varve-archive-table-full"),
             Self::Busy { .. } | Self::Refused { source: ChangeError::Contradiction(_), .. } => {
                 (FailureKind::Unavailable, "err-varve-archive-conflict")
             }

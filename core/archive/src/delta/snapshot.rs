@@ -96,7 +96,8 @@ pub enum Contradiction {
     NoMetadata,
     /// Every reader holds the list in memory.
     #[error(
-        "the table would have {files} files, the limit is {FILES_MAX}; merge small ones, or shorten the retention"
+        "the table would have {files} files, the limit is {FILES_MAX}; shorten the retention of its tier, which takes a \
+         day to help"
     )]
     TooManyFiles {
         /// With those that were removed within a day.
@@ -111,6 +112,18 @@ pub enum Contradiction {
 }
 
 impl TableSnapshot {
+    /// The limit of [`Self::counted_files`].
+    pub const FILES_MAX: usize = FILES_MAX;
+
+    /// The [`Self::counted_files`] from which a table is near the limit. If a year fills the table, ten weeks are left.
+    pub const NEARLY_FULL_FILES: usize = FILES_MAX / 100 * 80;
+
+    /// The number of its files, including those that were removed within a day before the newest commit.
+    #[must_use]
+    pub fn counted_files(&self) -> usize {
+        self.files.len() + self.removed.len()
+    }
+
     /// The number of the newest commit in it.
     #[must_use]
     pub const fn version(&self) -> u64 {
@@ -159,6 +172,12 @@ impl TableSnapshot {
         }
     }
 
+    /// Whether the table is near its limit, and a commit at `now_ms` would lower [`Self::counted_files`].
+    pub(super) fn needs_empty_commit(&self, now_ms: i64) -> bool {
+        let is_expired = |removed_ms: &i64| removed_ms.saturating_add(REMOVED_FOR_MS) <= now_ms;
+        self.counted_files() >= Self::NEARLY_FULL_FILES && self.removed.values().any(is_expired)
+    }
+
     /// The table after a commit that the store got at `stored_ms`.
     pub(super) fn after(
         before: Option<Self>,
@@ -205,7 +224,7 @@ impl TableSnapshot {
                 return Err(Contradiction::SameFile { path: path.clone() });
             }
         }
-        let files = before.map_or(0, |table| table.files.len() + table.removed.len());
+        let files = before.map_or(0, Self::counted_files);
         let files = files + commit.added.len();
         if files > FILES_MAX {
             return Err(Contradiction::TooManyFiles { files });

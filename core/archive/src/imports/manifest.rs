@@ -161,7 +161,8 @@ impl PieceTable {
         let entry = |file: &PieceFile| {
             let PieceFile { name, bytes, tail_bytes, tail_crc32c, metrics } = file.clone();
             let tail = FileTail { file_bytes: bytes, tail_bytes, crc32c: tail_crc32c };
-            let contents = FileContents { tail, series: 0, rows: 0, samples: 0, metrics };
+            let contents =
+                FileContents { tail, series: 0, rows: 0, samples: 0, metrics, names: None };
             Arc::new(data_file(Path::from(name), day, &contents, 0))
         };
         self.files.iter().map(entry).collect()

@@ -1,8 +1,8 @@
 //! Reads a file of a table: first whose samples it has, then those of the rows that were chosen.
 
 use std::fmt;
-use std::ops::Range;
-use std::sync::Arc;
+use std::ops::{Range, RangeInclusive};
+use std::sync::{Arc, OnceLock};
 
 use arrow_array::{Int32Array, RecordBatch};
 use arrow_schema::{DataType, Field, Schema};
@@ -36,7 +36,11 @@ pub struct TableFile {
     row_bytes: Arc<[u64]>,
     /// The position of the metric name among the columns.
     metric_column: Option<usize>,
+    series_extents: Arc<[SeriesExtent]>,
 }
+
+/// The first and the last series of a row group, once its labels have been read.
+type SeriesExtent = OnceLock<Option<RangeInclusive<Labels>>>;
 
 /// A series of a row group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,7 +91,8 @@ impl TableFile {
         });
         let mut columns = metadata.parquet_schema().columns().iter();
         let metric_column = columns.position(|column| column.path().parts() == [METRIC_NAME]);
-        Ok(Self { row_bytes: row_bytes.collect(), metric_column, file, metadata })
+        let series_extents = file.metadata().row_groups().iter().map(|_| OnceLock::new()).collect();
+        Ok(Self { row_bytes: row_bytes.collect(), metric_column, series_extents, file, metadata })
     }
 
     /// The file below, for readers of other columns.
@@ -114,9 +119,19 @@ impl TableFile {
         bounds.is_some_and(|(least, greatest)| (least..=greatest).contains(&metric.as_bytes()))
     }
 
+    /// The number of rows in a row group.
+    pub(crate) fn rows(&self, row_group: usize) -> u64 {
+        self.file.metadata().row_group(row_group).num_rows().unsigned_abs()
+    }
+
     /// How many bytes a row of a row group has in the file, on average.
     pub(crate) fn row_bytes(&self, row_group: usize) -> u64 {
         self.row_bytes[row_group]
+    }
+
+    /// The first and the last series of a row group. They stay with the footer when the labels leave the cache.
+    pub(crate) fn series_extent(&self, row_group: usize) -> &SeriesExtent {
+        &self.series_extents[row_group]
     }
 
     /// What it takes in memory.
@@ -136,6 +151,7 @@ impl TableFile {
             metadata: self.metadata.clone(),
             row_bytes: Arc::clone(&self.row_bytes),
             metric_column: self.metric_column,
+            series_extents: Arc::clone(&self.series_extents),
         }
     }
 

@@ -19,6 +19,7 @@ use super::day::DaySamples;
 use super::encodings::{CHECKSUMS_KEY, ColumnEncodings, FileSizes, properties};
 use super::error::FileError;
 use super::labels::{LabelColumns, compare_series};
+use super::names::{NamesWriter, StoredNames};
 use super::table::{RowsBuilder, Table, schema};
 
 /// Size at which a file is full, in bytes; the series at hand still goes in.
@@ -34,6 +35,7 @@ pub struct TableWriter<W: Write + Send, T: Table> {
     /// Rows that are not encoded yet.
     rows: T::Builder,
     last: Option<Labels>,
+    names: NamesWriter,
 }
 
 /// A file, and the labels of the rows that it gets next.
@@ -62,6 +64,8 @@ pub struct FileContents {
     pub samples: u64,
     /// The least metric name, and the greatest.
     pub metrics: (String, String),
+    /// The file's label names and metric names, if it stores them.
+    pub names: Option<StoredNames>,
 }
 
 impl<W: Write + Send, T: Table> TableWriter<W, T> {
@@ -97,9 +101,10 @@ impl<W: Write + Send, T: Table> TableWriter<W, T> {
                 rows: 0,
                 samples: 0,
                 metrics: Default::default(),
+                names: None,
             },
         };
-        Ok(Self { file, rows: T::Builder::default(), last: None })
+        Ok(Self { file, rows: T::Builder::default(), last: None, names: NamesWriter::default() })
     }
 
     /// Adds a series with its samples or rollups. Without any nothing is added.
@@ -115,7 +120,8 @@ impl<W: Write + Send, T: Table> TableWriter<W, T> {
         if samples.values.is_empty() {
             return Ok(());
         }
-        let Self { file, rows, last } = self;
+        let Self { file, rows, last, names } = self;
+        names.add(labels, last.as_ref());
         let metrics = &mut file.contents.metrics;
         let metric = labels.metric_name();
         if last.is_none() {
@@ -170,16 +176,20 @@ impl<W: Write + Send, T: Table> TableWriter<W, T> {
     /// # Errors
     /// When it cannot be written.
     pub fn finish(self) -> Result<(W, FileContents), FileError> {
-        let Self { mut file, mut rows, .. } = self;
+        let Self { mut file, mut rows, names, .. } = self;
         file.end_row_group(&mut rows)?;
         let LabelledFile { mut writer, contents, .. } = file;
+        let names = names.finish(contents.series).map_err(ParquetError::from)?;
+        writer.write_all(names.as_deref().unwrap_or_default()).map_err(ParquetError::from)?;
+        let names =
+            names.map(|it| StoredNames { bytes: it.len() as u64, crc32c: crc32c::crc32c(&it) });
         writer.sync().map_err(ParquetError::from)?;
         let (data_bytes, sums) = writer.inner_mut().end_data();
         writer.write_all(&sums).map_err(ParquetError::from)?;
         let place = KeyValue::new(CHECKSUMS_KEY.to_owned(), data_bytes.to_string());
         writer.append_key_value_metadata(place);
         let (out, tail) = writer.into_inner()?.finish();
-        Ok((out, FileContents { tail, ..contents }))
+        Ok((out, FileContents { tail, names, ..contents }))
     }
 }
 

@@ -23,11 +23,11 @@ use crate::failure;
 use crate::gaps::{ArchiveGap, ArchiveGaps};
 use crate::hand_over::{FinishedMerge, TableMerges};
 use crate::merges::{FINISHED_MAX, Merges};
-use crate::raw::{FileError, FileTail};
+use crate::raw::{FileError, FileTail, StoredNames};
 use crate::restore::RestoreLosses;
 use crate::store::ArchiveStore;
 use crate::tables::days::{TableDay, days_of, days_of_file};
-use crate::tables::{SampleTables, merge_of, tail_of};
+use crate::tables::{SampleTables, merge_of, names_of, tail_of};
 
 /// For how long a table is taken to be as it was read, unless there is a new merge. Files of days that are beyond their
 /// retention leave without one, and are there for a day after that.
@@ -48,7 +48,7 @@ pub(super) struct Catalog {
     store: ArchiveStore,
     merges: Merges,
     deletes: ArchiveDeletes,
-    tables: SampleTables,
+    pub(super) tables: SampleTables,
     pub(super) gaps: ArchiveGaps,
     pub(super) losses: RestoreLosses,
     clock: Arc<dyn Clock>,
@@ -83,7 +83,7 @@ pub(super) struct Archived {
     pub(super) is_restoring: bool,
     pub(super) set_aside: Arc<BTreeSet<(TenantId, Day)>>,
     /// As [`FinishedMerge::tables`].
-    tables: Arc<BTreeMap<TenantId, TableMerges>>,
+    pub(super) tables: Arc<BTreeMap<TenantId, TableMerges>>,
     /// Those that were recorded when the merge was first seen.
     pub(super) gaps: Arc<BTreeSet<ArchiveGap>>,
     /// The same for the losses of restores. A merge ends after each is recorded.
@@ -124,6 +124,7 @@ pub(super) struct ArchivedFile {
     /// In the store.
     pub(super) path: Path,
     pub(super) tail: FileTail,
+    pub(super) names: Option<StoredNames>,
     pub(super) statistics: FileStatistics,
     /// From its first day to its last one.
     pub(super) days: TimeRange,
@@ -158,6 +159,11 @@ impl Catalog {
             newest: SharedLook::default(),
             known: ByteCache::yielding(cache_bytes),
         }
+    }
+
+    /// The current limit of the cached tables.
+    pub(super) fn bytes_max(&self) -> u64 {
+        self.known.bytes_max()
     }
 
     /// What the archive has now.
@@ -395,7 +401,8 @@ impl TableFiles {
             let [first, last] = [all().min(), all().max()].map(|day| day.unwrap_or(Day::NONE));
             let extent = TimeRange::new(first.previous().end_ms().saturating_add(1), last.end_ms());
             let statistics = file.statistics.clone();
-            let file = Arc::new(ArchivedFile { path, tail, statistics, days: extent });
+            let names = names_of(file);
+            let file = Arc::new(ArchivedFile { path, tail, names, statistics, days: extent });
             for (day, _) in days {
                 by_day.entry(day).or_default().push(Arc::clone(&file));
             }
@@ -405,7 +412,7 @@ impl TableFiles {
         Ok(Self { table: snapshot, merge, deletes_version, read_ms, by_day, days })
     }
 
-    fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.by_day.values().map(Vec::len).sum::<usize>() * FILE_BYTES
     }
 }

@@ -14,6 +14,7 @@ use super::row_groups::Wanted;
 use super::samples::ReadCost;
 use super::selection::Gathered;
 use super::series_index::SeriesIndex;
+use super::series_range::SeriesRange;
 use super::snapshot::ArchiveSnapshot;
 use crate::failure;
 
@@ -79,7 +80,10 @@ impl ArchiveSnapshot {
                 Ok(())
             };
             let found = TierContents::default();
-            let found = self.shared.look_at_series(&groups, matcher_sets, found, add).await?;
+            let found = self
+                .shared
+                .look_at_series(&groups, SeriesRange::ALL, matcher_sets, found, add)
+                .await?;
             if !found.series.is_empty() {
                 tiers.insert(
                     tier,

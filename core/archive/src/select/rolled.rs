@@ -8,6 +8,7 @@
 mod cached;
 mod edges;
 mod page;
+mod search;
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -17,14 +18,13 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use model::rollup::{DetailedRollup, RolledValues, SampleRollup};
-use model::{Failure, Labels, Matcher, Rollup, TenantId, Tier, TimeRange, TimestampMs};
+use model::{Failure, Labels, Rollup, Tier, TimeRange, TimestampMs};
 
 use super::catalog::TableKind;
-use super::row_groups::Wanted;
 use super::rows::{Decoder, GroupRows, ReadRows, RowPage, RowReader};
 use super::samples::ReadCost;
 use super::selection::ArchivedSeries;
-use super::snapshot::ArchiveSnapshot;
+use super::series_subset::SeriesSubset;
 use crate::raw::{
     DayBuffer, DetailedRollups, FileError, Floats, HistogramRollups, Histograms, RollupNumber,
     Rollups, Table, places_in,
@@ -33,6 +33,7 @@ use cached::CachedPart;
 use edges::{DeleteEdges, RollUp};
 pub use page::RolledPage;
 use page::{FlatRollups, PartRollups};
+pub use search::RolledSearch;
 
 /// A stretch of time, and the tier that answers for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,52 +78,6 @@ struct RowsAs<T> {
     table: PhantomData<fn() -> T>,
 }
 
-impl ArchiveSnapshot {
-    /// The series that satisfy all matchers, and may have samples in the stretches of `cover`, which ascend and do not
-    /// overlap.
-    ///
-    /// # Errors
-    /// When a file or table cannot be read, or a day of the cover was set aside.
-    #[chassis::boxed]
-    pub async fn select_rolled(
-        &self,
-        tenant: &TenantId,
-        matchers: &[Matcher],
-        cover: &[Stretch],
-    ) -> Result<RolledSelection, Failure> {
-        let stretches = by_tier(cover);
-        let mut tables = tables_of(&stretches);
-        // Usually one tier follows the other. In this order, their rollups need no sorting.
-        tables.sort_by_key(|(_, ranges)| ranges.first().map(|range| range.start_ms));
-        let range = match (cover.first(), cover.last()) {
-            (Some(first), Some(last)) => TimeRange::new(first.range.start_ms, last.range.end_ms),
-            _ => TimeRange::new(0, -1),
-        };
-        let wanted = Wanted { tenant, matcher_sets: &[matchers], tables: &tables };
-        let mut groups = self.shared.row_groups(&self.archived, wanted).await?;
-        let filter = self.delete_filter(tenant, matchers, range);
-        // Deletes apply to single rollups. Joined floats would also lose their order among a series' histograms.
-        let may_join =
-            filter.is_empty() && groups.iter().all(|it| matches!(it.kind, TableKind::Numbers(_)));
-        let mut edges = None;
-        let mut found = self.shared.select(matchers, &self.series, &groups, filter).await?;
-        if found.has_deletes() {
-            let selected =
-                Box::pin(self.select_edges(tenant, matchers, cover, found, &mut groups)).await?;
-            (found, edges) = (selected.0, Some(Arc::new(selected.1)));
-        }
-        let selected = found.finish(groups, range).await?;
-        Ok(RolledSelection {
-            rows: ArchivedSeries::new(Arc::clone(&self.shared), selected),
-            cover: Arc::new(stretches),
-            needed: RollupNumber::ALL.into(),
-            coarsest_joined: Tier::Raw,
-            may_join,
-            edges,
-        })
-    }
-}
-
 pub(super) fn by_tier(stretches: &[Stretch]) -> Cover {
     let mut ranges: BTreeMap<Tier, Vec<TimeRange>> = BTreeMap::new();
     for run in stretches.chunk_by(|stretch, next| stretch.tier == next.tier) {
@@ -149,6 +104,12 @@ impl RolledSelection {
     #[must_use]
     pub fn size(&self) -> usize {
         self.rows.selected.size
+    }
+
+    /// As [`ArchivedSeries::subset`].
+    #[must_use]
+    pub fn subset(&self) -> SeriesSubset {
+        self.rows.subset()
     }
 
     /// As [`ArchivedSeries::bounds`].

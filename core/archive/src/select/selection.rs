@@ -13,6 +13,7 @@ use super::catalog::TableKind;
 use super::row_cache::CacheShare;
 use super::row_groups::RowGroup;
 use super::series_index::{LabelsHash, SeriesIndex};
+use super::series_subset::SeriesSubset;
 use super::snapshot::Shared;
 use crate::blocking::spawn_blocking;
 use crate::failure;
@@ -27,9 +28,15 @@ const INLINE_BYTES_MAX: usize = 64 << 10;
 /// How many rollups take about as long to read as a row of raw samples, which has a day of a series.
 const RAW_ROW_SIZE: usize = 256;
 
-/// Decides whether the process has memory for the series or labels that a query gathers.
+/// A subset that exceeds its size keeps one in this many of its series.
+const SUBSET_STEP: usize = 4;
+
+/// The most series that one series of a subset represents.
+const SUBSET_RATIO_MAX: usize = 1 << 30;
+
+/// Decides whether there is memory for the series or labels that a query gathers.
 pub trait SelectionLimit: Debug + Send + Sync {
-    /// Is called whenever a row group has made them grow, with their size.
+    /// Checks the size of the gathered series or labels, whenever a row group may have changed it.
     ///
     /// # Errors
     /// When the query may not go on.
@@ -40,6 +47,11 @@ pub trait SelectionLimit: Debug + Send + Sync {
 pub(super) trait Gathered: Send + 'static {
     /// Its size in memory.
     fn bytes(&self) -> usize;
+
+    /// Whether the search can stop before the remaining row groups.
+    fn is_complete(&self) -> bool {
+        false
+    }
 }
 
 /// Series that were selected, whose samples can be read. Cheap to clone.
@@ -66,6 +78,10 @@ pub(super) struct SelectedSeries {
     pub(super) is_cold: bool,
     /// As [`ArchivedSeries::size`].
     pub(super) size: usize,
+    /// As [`Selection::subset_ratio`].
+    pub(super) subset_ratio: usize,
+    /// The query stays charged until this limit is dropped.
+    _limit: Option<Arc<dyn SelectionLimit>>,
 }
 
 /// The rows of a series in a row group.
@@ -79,7 +95,7 @@ pub(super) struct SeriesRows {
 }
 
 /// A selection that grows. The same series in several days is one.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Selection {
     known: HashMap<LabelsHash, u32>,
     series: Vec<Labels>,
@@ -92,6 +108,10 @@ pub(super) struct Selection {
     pub(super) is_cold: bool,
     /// What all of that takes in memory.
     bytes: usize,
+    /// The selection has one in this many series: a power of two, and 1 unless it has become a subset.
+    subset_ratio: usize,
+    /// The query's limit. Without one, [`failure::SELECTED_BYTES_MAX`] applies.
+    limit: Option<Arc<dyn SelectionLimit>>,
 }
 
 impl SeriesRows {
@@ -101,8 +121,24 @@ impl SeriesRows {
 }
 
 impl Selection {
-    pub(super) fn new(filter: DeleteFilter) -> Self {
-        Self { filter, ..Self::default() }
+    pub(super) fn new(filter: DeleteFilter, limit: Option<Arc<dyn SelectionLimit>>) -> Self {
+        Self {
+            known: HashMap::new(),
+            series: Vec::new(),
+            rows: Vec::new(),
+            encoded: Vec::new(),
+            filter,
+            deleted: Vec::new(),
+            is_cold: false,
+            bytes: 0,
+            subset_ratio: 1,
+            limit,
+        }
+    }
+
+    /// The number of selected series.
+    pub(super) const fn len(&self) -> usize {
+        self.series.len()
     }
 
     /// Whether a delete matches any of its series.
@@ -127,46 +163,82 @@ impl Selection {
         mut found: Vec<u32>,
     ) -> Result<(), Failure> {
         found.retain(|number| self.known.contains_key(&index.key(*number)));
-        self.add(group, index, &found)
+        self.add(group, index, &found, None)
     }
 
-    /// Adds series of the row group at place `group`.
+    /// Adds series of the row group at place `group`. Above `bytes_max`, the selection becomes a subset.
     pub(super) fn add(
         &mut self,
         group: usize,
         index: &SeriesIndex,
         found: &[u32],
+        bytes_max: Option<usize>,
     ) -> Result<(), Failure> {
         let group = u32::try_from(group).map_err(|_| self.too_large())?;
         for number in found {
-            let series = self.add_series(index, *number)?;
+            let key = index.key(*number);
+            if !key.is_in_subset(self.subset_ratio) {
+                continue;
+            }
+            let series = self.add_series(index, *number, key)?;
             self.rows.push(SeriesRows { series, group, rows: index.rows(*number) });
             self.bytes += size_of::<SeriesRows>();
+            if bytes_max.is_some_and(|max| self.bytes > max) && self.subset_ratio < SUBSET_RATIO_MAX
+            {
+                self.check_limit()?;
+                self.reduce_subset();
+            }
         }
-        Ok(())
+        self.check_limit()
     }
 
-    /// Adds the labels of a series unless it is known. Returns its number.
-    pub(super) fn add_series(&mut self, index: &SeriesIndex, number: u32) -> Result<u32, Failure> {
+    /// Adds the labels of the series with this `number` and `key` unless it is known. Returns its number in the selection.
+    pub(super) fn add_series(
+        &mut self,
+        index: &SeriesIndex,
+        number: u32,
+        key: LabelsHash,
+    ) -> Result<u32, Failure> {
         let next = u32::try_from(self.series.len()).map_err(|_| self.too_large())?;
-        let series = *self.known.entry(index.key(number)).or_insert(next);
+        let series = *self.known.entry(key).or_insert(next);
         if series == next {
-            self.encoded.clear();
-            index.put_labels(number, &mut self.encoded);
-            let labels =
-                Labels::from_encoded(&self.encoded).map_err(|error| failure::bug(&error))?;
+            let labels = index.labels(number, &mut self.encoded)?;
             if !self.filter.is_empty() {
                 let deleted = self.filter.ranges(&labels);
                 self.bytes += size_of::<DeletedRanges>() + size_of_val(deleted.as_slice());
                 self.deleted.push(deleted);
             }
+            self.bytes += labels_bytes(&labels);
             self.series.push(labels);
-            self.bytes += self.encoded.len() + SERIES_BYTES;
         }
-        if self.bytes > failure::SELECTED_BYTES_MAX {
+        if self.limit.is_none() && self.bytes > failure::SELECTED_BYTES_MAX {
             return Err(self.too_large());
         }
         Ok(series)
+    }
+
+    fn check_limit(&self) -> Result<(), Failure> {
+        self.limit.as_ref().map_or(Ok(()), |limit| limit.check(self.bytes))
+    }
+
+    /// Keeps one in [`SUBSET_STEP`] series. A subset is not read, so it needs no deletes.
+    fn reduce_subset(&mut self) {
+        self.subset_ratio *= SUBSET_STEP;
+        self.filter = DeleteFilter::default();
+        self.deleted = Vec::new();
+        self.known.retain(|key, _| key.is_in_subset(self.subset_ratio));
+        let mut kept: Vec<u32> = self.known.values().copied().collect();
+        kept.sort_unstable();
+        let mut numbers = vec![None; self.series.len()];
+        for (number, series) in (0..).zip(&kept) {
+            numbers[*series as usize] = Some(number);
+        }
+        let renumber =
+            |series: &mut u32| numbers[*series as usize].map(|new| *series = new).is_some();
+        self.known.retain(|_, series| renumber(series));
+        self.rows.retain_mut(|rows| renumber(&mut rows.series));
+        self.series = kept.iter().map(|series| self.series[*series as usize].clone()).collect();
+        self.bytes = self.series.iter().map(labels_bytes).sum::<usize>() + size_of_val(&*self.rows);
     }
 
     fn too_large(&self) -> Failure {
@@ -191,7 +263,7 @@ impl Selection {
     }
 
     fn sorted(self, groups: Vec<RowGroup>, range: TimeRange) -> SelectedSeries {
-        let Self { series: found, mut rows, mut deleted, is_cold, .. } = self;
+        let Self { series: found, mut rows, mut deleted, is_cold, subset_ratio, limit, .. } = self;
         let mut order: Vec<u32> = (0..).take(found.len()).collect();
         if deleted.iter().any(|deleted| deleted.covers(range)) {
             order.retain(|series| !deleted[*series as usize].covers(range));
@@ -213,7 +285,18 @@ impl Selection {
         let size = size_of_rows(&rows, &groups);
         let deleted =
             order.iter().map_while(|series| deleted.get_mut(*series as usize).map(take)).collect();
-        SelectedSeries { series, deleted, rows, ends, groups, range, is_cold, size }
+        SelectedSeries {
+            series,
+            deleted,
+            rows,
+            ends,
+            groups,
+            range,
+            is_cold,
+            size,
+            subset_ratio,
+            _limit: limit,
+        }
     }
 }
 
@@ -240,6 +323,11 @@ impl SelectedSeries {
         &self.rows[end(series.start)..end(series.end)]
     }
 
+    /// The memory that selecting the series at `position` takes.
+    pub(super) fn series_bytes(&self, position: usize) -> usize {
+        labels_bytes(&self.series[position]) + size_of_val(self.rows(position..position + 1))
+    }
+
     /// As [`ArchivedSeries::bounds`].
     pub(super) fn bounds(&self, shards: usize) -> Vec<Labels> {
         let (mut bounds, mut before) = (vec![], 0);
@@ -254,6 +342,10 @@ impl SelectedSeries {
     }
 }
 
+fn labels_bytes(labels: &Labels) -> usize {
+    labels.encoded().len() + SERIES_BYTES
+}
+
 fn size_of_rows(rows: &[SeriesRows], groups: &[RowGroup]) -> usize {
     let size = |rows: &SeriesRows| {
         let (TableKind::Numbers(tier) | TableKind::Histograms(tier)) =
@@ -264,8 +356,10 @@ fn size_of_rows(rows: &[SeriesRows], groups: &[RowGroup]) -> usize {
 }
 
 impl ArchivedSeries {
-    pub(super) fn new(shared: Arc<Shared>, selected: SelectedSeries) -> Self {
-        Self { cache: CacheShare::new(&shared.cache), shared, selected: Arc::new(selected) }
+    /// The subset that has all selected series.
+    #[must_use]
+    pub fn subset(&self) -> SeriesSubset {
+        SeriesSubset::of(&self.selected)
     }
 
     /// Marks a bulk read, such as an export. It uses cached rows but adds none, so it cannot evict those of dashboards.
@@ -291,7 +385,7 @@ impl ArchivedSeries {
         self.selected.size
     }
 
-    /// The ascending bounds between at most so many `shards` of about equal size.
+    /// The ascending bounds between at most this many `shards` of about equal size.
     #[must_use]
     pub fn bounds(&self, shards: usize) -> Vec<Labels> {
         self.selected.bounds(shards)

@@ -13,15 +13,16 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
-use model::Matcher;
 use model::labels::{METRIC_NAME, put_text};
+use model::{Failure, Labels, Matcher};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::failure;
 use crate::raw::CodedLabels;
 
-/// A search skips so many series at a time if none of them can match.
+/// A search skips this many series at a time if none of them can match.
 const SCREENED_SERIES: u32 = 64;
 
 /// The series of a row group, in the order of its rows.
@@ -80,6 +81,13 @@ struct PairCondition {
     satisfied: Vec<Range<u32>>,
     /// Whether series without the label satisfy it.
     matches_absent: bool,
+}
+
+impl LabelsHash {
+    /// Whether the series belongs to a subset of one in `ratio` series. `ratio` is a power of two.
+    pub(super) const fn is_in_subset(self, ratio: usize) -> bool {
+        self.0 & (ratio as u128 - 1) == 0
+    }
 }
 
 impl SeriesIndex {
@@ -276,6 +284,20 @@ impl SeriesIndex {
             put_text(encoded, self.names.get(self.name_of(pair)));
             put_text(encoded, self.values.get(pair as usize));
         }
+    }
+
+    /// The labels of a series, which are built in `buffer`.
+    pub(super) fn labels(&self, series: u32, buffer: &mut Vec<u8>) -> Result<Labels, Failure> {
+        buffer.clear();
+        self.put_labels(series, buffer);
+        Labels::from_encoded(buffer).map_err(|error| failure::bug(&error))
+    }
+
+    /// The first and the last series of the row group, if it has any.
+    pub(super) fn extent(&self) -> Option<RangeInclusive<Labels>> {
+        let labels = |series| self.labels(series, &mut Vec::new()).ok();
+        let end = self.segments.last()?.series.end;
+        Some(labels(0)?..=labels(end - 1)?)
     }
 
     /// The values of a label that some ascending series have, each once.

@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use model::{Failure, Labels};
 
+use super::row_groups::RowGroup;
 use super::series_index::SeriesIndex;
-use crate::failure;
 use crate::raw::compare_series;
 
 /// The series between two positions in the order of [`compare_series`]. The default is all series.
@@ -21,6 +21,9 @@ pub struct SeriesRange {
 }
 
 impl SeriesRange {
+    /// All series.
+    pub const ALL: &Self = &Self { from: None, until: None };
+
     /// The ranges before, between and after ascending `bounds`.
     #[must_use]
     pub fn between(bounds: &[Labels]) -> Vec<Self> {
@@ -37,18 +40,24 @@ impl SeriesRange {
         })
     }
 
+    /// Whether a row group may have any series of this range. That is known once the row group's labels have been read.
+    pub(super) fn may_overlap(&self, group: &RowGroup) -> bool {
+        let Some(Some(extent)) = group.file.series_extent(group.number).get() else { return true };
+        self.from.as_ref().is_none_or(|from| compare_series(from, extent.end()).is_le())
+            && self.until.as_ref().is_none_or(|until| compare_series(extent.start(), until).is_lt())
+    }
+
     /// Which of the series that were `found` in a row group it contains.
     pub(super) fn narrow<'a>(
         &self,
         index: &SeriesIndex,
         found: &'a [u32],
     ) -> Result<&'a [u32], Failure> {
-        let (mut encoded, mut failed) = (vec![], None);
+        let mut encoded = vec![];
+        let mut failed = None;
         let mut is_before = |series: u32, bound: &Labels| {
-            encoded.clear();
-            index.put_labels(series, &mut encoded);
-            let labels = Labels::from_encoded(&encoded);
-            let labels = labels.inspect_err(|error| failed = Some(failure::bug(error)));
+            let labels =
+                index.labels(series, &mut encoded).map_err(|failure| failed = Some(failure));
             labels.is_ok_and(|labels| compare_series(&labels, bound).is_lt())
         };
         let positions = self

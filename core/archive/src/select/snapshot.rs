@@ -2,16 +2,18 @@
 
 use std::num::NonZero;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::available_parallelism;
 
 use model::{Clock, Day, Failure, Matcher, TenantId, Tier, TimeRange};
 use tokio::sync::Semaphore;
+use tracing::debug;
 
 use super::catalog::{Archived, Catalog, CatalogProgress, TableKind};
 use super::deleted::purge_generation;
 use super::row_groups::{RowGroup, Wanted};
+use super::search::{SearchScope, SeriesSearch};
 use super::selection::{ArchivedSeries, SelectionLimit};
-use super::series_range::SeriesRange;
 use crate::memory_cache::MemoryCache;
 use crate::store::{ArchiveStore, DiskCache, ObjectReader, ReadCache};
 
@@ -34,6 +36,8 @@ pub(super) struct Shared {
     pub(super) decoders: Arc<Semaphore>,
     pub(super) threads: usize,
     pub(super) selection_limit: Option<Arc<dyn SelectionLimit>>,
+    /// The merge after which tables and footers were last preloaded.
+    preloaded_merge: AtomicU64,
 }
 
 /// The archive after the merges that were finished at one moment.
@@ -41,8 +45,6 @@ pub(super) struct Shared {
 pub struct ArchiveSnapshot {
     pub(super) shared: Arc<Shared>,
     pub(super) archived: Archived,
-    /// What [`Self::select`] and [`Self::select_rolled`] are limited to.
-    pub(super) series: SeriesRange,
     /// Whether it ignores the deletes that can still be undone.
     pub(super) includes_hidden: bool,
 }
@@ -75,6 +77,7 @@ impl ArchiveReader {
             decoders: Arc::new(Semaphore::new(threads)),
             threads,
             selection_limit,
+            preloaded_merge: AtomicU64::new(0),
             store,
         }))
     }
@@ -107,12 +110,7 @@ impl ArchiveReader {
     }
 
     fn snapshot_of(&self, archived: Archived) -> ArchiveSnapshot {
-        ArchiveSnapshot {
-            shared: Arc::clone(&self.0),
-            archived,
-            series: SeriesRange::default(),
-            includes_hidden: false,
-        }
+        ArchiveSnapshot { shared: Arc::clone(&self.0), archived, includes_hidden: false }
     }
 
     /// As [`ArchiveReader::snapshot`], but without files that have expired since the last merge. A query may still read
@@ -125,15 +123,28 @@ impl ArchiveReader {
         Ok(self.snapshot().await?.for_writes())
     }
 
-    /// Empties the disk cache if a delete has been purged since it was last emptied. Makes no request without a disk cache.
+    /// Empties the disk cache if a delete has been purged since it was last emptied. At the first call and after each merge, it
+    /// also loads the logs and the newest footers. It does nothing for a folder.
     ///
     /// # Errors
-    /// When the store cannot be read.
+    /// When the store cannot be checked for changes.
     #[chassis::boxed]
-    pub async fn clear_purged(&self) -> Result<(), Failure> {
-        let Some(disk) = &self.0.disk else { return Ok(()) };
-        let deletes = self.0.catalog.archived().await?.deletes;
-        disk.set_generation(purge_generation(&deletes)).await
+    pub async fn update_caches(&self) -> Result<(), Failure> {
+        let shared = &self.0;
+        if !shared.store.is_remote() {
+            return Ok(());
+        }
+        let archived = shared.catalog.archived().await?;
+        if let Some(disk) = &shared.disk {
+            disk.set_generation(purge_generation(&archived.deletes)).await?;
+        }
+        // The preload is not repeated after a failure, which would keep an idle bucket busy.
+        if shared.preloaded_merge.swap(archived.merge, Ordering::Relaxed) != archived.merge
+            && let Err(failure) = shared.preload(&archived).await
+        {
+            debug!(%failure, "failed to preload the archive");
+        }
+        Ok(())
     }
 }
 
@@ -162,10 +173,20 @@ impl ArchiveSnapshot {
         self.archived.is_restoring
     }
 
-    /// The same, of which samples and rollups are selected only for `series`.
-    #[must_use]
-    pub fn within(self, series: SeriesRange) -> Self {
-        Self { series, ..self }
+    /// Opens the files in which a query selects the series of [`Self::select`].
+    ///
+    /// # Errors
+    /// As [`Self::select`].
+    #[chassis::boxed]
+    pub async fn search(
+        &self,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        range: TimeRange,
+    ) -> Result<SeriesSearch, Failure> {
+        let groups = self.raw_groups(tenant, matchers, range).await?;
+        let filter = self.delete_filter(tenant, matchers, range);
+        Ok(SeriesSearch::new(&self.shared, matchers, groups, filter, range))
     }
 
     /// The series that satisfy all matchers and may have samples in `range`.
@@ -179,11 +200,7 @@ impl ArchiveSnapshot {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> Result<ArchivedSeries, Failure> {
-        let groups = self.raw_groups(tenant, matchers, range).await?;
-        let filter = self.delete_filter(tenant, matchers, range);
-        let found = self.shared.select(matchers, &self.series, &groups, filter).await?;
-        let series = found.finish(groups, range).await?;
-        Ok(ArchivedSeries::new(Arc::clone(&self.shared), series))
+        self.search(tenant, matchers, range).await?.select_in(SearchScope::ALL).await
     }
 
     /// Estimates how many raw samples a series has on `day`, from the row groups that may contain the matchers' metrics.

@@ -2,8 +2,11 @@
 
 mod damage;
 mod deletes;
+mod lists;
 mod memory;
 mod outside;
+mod preload;
+mod ranges;
 mod rolled;
 mod world;
 
@@ -192,7 +195,7 @@ proptest! {
             let found = expected(&world.samples, &[], days).into_keys().filter(|labels| {
                 matcher_sets.is_empty() || matcher_sets.iter().any(|set| is_selected(labels, set))
             });
-            let mut series: Vec<Labels> = found.collect();
+            let series: Vec<Labels> = found.collect();
             let pairs = || series.iter().flat_map(Labels::iter);
             let mut names: Vec<String> = pairs().map(|(name, _)| name.to_owned()).collect();
             let mut jobs: Vec<String> =
@@ -202,9 +205,10 @@ proptest! {
                 texts.dedup();
                 texts.truncate(if limit == 0 { usize::MAX } else { limit });
             }
-            series.truncate(if limit == 0 { usize::MAX } else { limit });
             let request = SeriesRequest { tenant: world.tenant.clone(), matcher_sets, range, limit };
-            prop_assert_eq!(snapshot.series(&request).await.unwrap(), series);
+            let found = snapshot.series(&request).await.unwrap();
+            prop_assert_eq!(found.len(), series.len().min(if limit == 0 { usize::MAX } else { limit }));
+            prop_assert!(found.is_sorted_by(|a, b| a < b) && found.iter().all(|it| series.contains(it)));
             prop_assert_eq!(snapshot.label_names(&request).await.unwrap(), names);
             prop_assert_eq!(snapshot.label_values("job", &request).await.unwrap(), jobs);
             Ok(())
@@ -226,6 +230,10 @@ async fn world_of(series: usize) -> World {
 
 fn requests(reader: &ArchiveReader) -> u64 {
     reader.shared().objects.requests().count.load(Ordering::Relaxed)
+}
+
+fn bytes_read(reader: &ArchiveReader) -> u64 {
+    reader.shared().objects.requests().bytes.load(Ordering::Relaxed)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

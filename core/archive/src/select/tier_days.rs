@@ -11,6 +11,7 @@ use super::catalog::{TableFiles, TableKind};
 use super::row_groups::Wanted;
 use super::selection::Gathered;
 use super::series_index::SeriesIndex;
+use super::series_range::SeriesRange;
 use super::snapshot::ArchiveSnapshot;
 use crate::tables::days::{TableDay, write_matchers};
 
@@ -165,7 +166,10 @@ impl ArchiveSnapshot {
                     check.remove_incomplete(complete, extents[group], index, matchers);
                     Ok(())
                 };
-                complete = self.shared.look_at_series(&groups, &[matchers], complete, look).await?;
+                complete = self
+                    .shared
+                    .look_at_series(&groups, SeriesRange::ALL, &[matchers], complete, look)
+                    .await?;
             }
         }
         Ok(complete)

@@ -95,6 +95,15 @@ impl ObjectReader {
         if let Some(blocks) = self.read_blocks(path, ranges).await? {
             return Ok(ranges.iter().map(|range| blocks.cut(range)).collect());
         }
+        self.read_uncached(path, ranges).await
+    }
+
+    /// As [`Self::read`], but requests exactly these bytes and does not cache them.
+    pub(crate) async fn read_uncached(
+        &self,
+        path: &Path,
+        ranges: &[Range<u64>],
+    ) -> object_store::Result<Vec<Bytes>> {
         let read = self.objects.get_ranges(path, ranges).await?;
         self.requests.add(ranges.len() as u64, read.iter().map(Bytes::len).sum());
         Ok(read)

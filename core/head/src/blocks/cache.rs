@@ -14,8 +14,6 @@ use crate::read_cache::{ReadCache, RowsVersion};
 const MEMORY_PARTS: u64 = 24;
 /// Holds a day of an estimated 10,000 series.
 const CACHE_BYTES_MIN: usize = 32 << 20;
-/// Holds a day of an estimated 45,000 series.
-const CACHE_BYTES_MAX: usize = 144 << 20;
 
 pub(crate) static RECENT_READS: LazyLock<ReadCache<ReadKey, dyn Any + Send + Sync>> =
     LazyLock::new(|| ReadCache::new(CACHE_BYTES_MIN));
@@ -51,13 +49,13 @@ impl ReadKey {
 }
 
 /// Sizes the cache of blocks and chunks, which all heads of the process share.
-pub fn size_block_cache(memory_limit_bytes: u64) {
-    RECENT_READS.resize(cache_bytes(memory_limit_bytes));
+pub fn size_block_cache(memory_limit_bytes: u64, bytes_max: usize) {
+    RECENT_READS.resize(cache_bytes(memory_limit_bytes, bytes_max));
 }
 
-fn cache_bytes(memory_limit_bytes: u64) -> usize {
+fn cache_bytes(memory_limit_bytes: u64, bytes_max: usize) -> usize {
     let share = memory_limit_bytes / MEMORY_PARTS;
-    usize::try_from(share).unwrap_or(usize::MAX).clamp(CACHE_BYTES_MIN, CACHE_BYTES_MAX)
+    usize::try_from(share).unwrap_or(usize::MAX).min(bytes_max).max(CACHE_BYTES_MIN)
 }
 
 #[cfg(test)]
@@ -66,7 +64,7 @@ mod tests {
 
     #[test]
     fn the_size_follows_the_memory_limit_within_bounds() {
-        let sizes = [0, 1536 << 20, u64::MAX].map(cache_bytes);
+        let sizes = [0, 1536 << 20, u64::MAX].map(|limit| cache_bytes(limit, 144 << 20));
         assert_eq!(sizes, [32 << 20, 64 << 20, 144 << 20]);
     }
 }

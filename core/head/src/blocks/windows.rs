@@ -211,7 +211,7 @@ impl BlockWindows {
         self.pass.take_if(|pass| pass.hour < hour);
     }
 
-    /// Records a checkpoint at `entry`. No sealed chunk may be in memory: it would be stored again beside its block.
+    /// Records a checkpoint at `entry`. It becomes durable only after all chunks that were sealed by then are stored.
     pub(crate) fn checkpointed(&mut self, epoch: u64, entry: u64, newest_ms: TimestampMs) {
         self.written = Some((epoch, Coverage { entry, filled_before: filled_before(newest_ms) }));
     }

@@ -177,7 +177,7 @@ impl State {
                 pages_read += usize::from(key.len() == PAGE_KEY_BYTES);
                 self.read_page(key, value)
             })?;
-            self.evict();
+            self.evict_all();
         }
         Ok(pages_read)
     }

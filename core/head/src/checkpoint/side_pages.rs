@@ -18,6 +18,7 @@ use crate::exemplars::StoredExemplar;
 use crate::histograms::{HistogramSample, SeriesHistograms};
 use crate::index::TenantNumber;
 use crate::record::{RecordError, RecordWriter, open_record};
+use crate::shared_series::SideRecords;
 use crate::start_timestamps::{SeriesStarts, StartRun, put_runs, take_runs};
 use crate::state::State;
 
@@ -33,38 +34,34 @@ fn side_page_key(state_id: u64, page: u32, kind: u8) -> [u8; 13] {
     key
 }
 
-impl State {
-    /// Puts the pages of histograms, starts and exemplars that changed after what is on disk.
-    pub(crate) fn put_side_pages(
-        &self,
+impl SideRecords {
+    /// Puts the histograms and start timestamps of these pages.
+    pub(super) fn put_pages(
+        mut self,
+        pages: BTreeSet<u32>,
         state_id: u64,
         batch: &mut StateBatch,
         record: &mut RecordWriter,
     ) {
-        let durable = self.progress.durable;
-        let changed = self.histograms.dirty.since(durable).chain(self.starts.dirty.since(durable));
-        for page in changed.collect::<BTreeSet<u32>>() {
+        for page in pages {
             let key = side_page_key(state_id, page, HISTOGRAMS);
-            let refs = refs_of(page);
-            let histograms = self.histograms.range(refs.clone()).map(|(series, _)| series);
-            let starts = self.starts.range(refs).map(|(series, _)| series);
-            let series: BTreeSet<u32> = histograms.chain(starts).collect();
+            let series = self.series(refs_of(page));
             if series.is_empty() {
                 batch.delete(Column::Pages, &key);
                 continue;
             }
             record.start();
             for series in series {
-                self.put_side_record(series, record);
+                self.put_series(series, record);
             }
             batch.put(Column::Pages, &key, record.finish());
+            self.release_before(refs_of(page).end);
         }
-        self.put_exemplars(state_id, batch, record);
     }
 
-    /// Puts the histograms and starts of one series.
-    pub(crate) fn put_side_record(&self, series: u32, record: &mut RecordWriter) {
-        let histograms = self.histograms.of(series);
+    /// Puts the histograms and start timestamps of one series.
+    pub(crate) fn put_series(&self, series: u32, record: &mut RecordWriter) {
+        let histograms = self.histograms.get(series);
         let (first_ms, open) = histograms.and_then(SeriesHistograms::open).unwrap_or((0, &[]));
         record.uvarint(u64::from(series)).i64(first_ms).bytes(open);
         let mut late = HistogramChunk::default();
@@ -75,15 +72,23 @@ impl State {
             }
         }
         record.bytes(late.bytes());
-        let starts = self.starts.of(series);
+        let starts = self.starts.get(series);
         for runs in [starts.map(|starts| &starts.open[..]), starts.map(|starts| &starts.late[..])] {
             let mut bytes = Vec::new();
             put_runs(&mut bytes, runs.unwrap_or_default());
             record.bytes(&bytes);
         }
     }
+}
 
-    fn put_exemplars(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
+impl State {
+    /// Puts the pages of exemplars that have changed since the last durable checkpoint.
+    pub(super) fn put_exemplars(
+        &self,
+        state_id: u64,
+        batch: &mut StateBatch,
+        record: &mut RecordWriter,
+    ) {
         let mut changed: BTreeMap<u32, Vec<_>> =
             self.exemplars.dirty.since(self.progress.durable).map(|page| (page, vec![])).collect();
         if changed.is_empty() {

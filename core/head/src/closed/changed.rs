@@ -217,7 +217,8 @@ impl State {
         let starts = self.starts.of(series).map_or(&[][..], |starts| &starts.late);
         late_samples::seal(series, floats, starts, entry, &mut sealed);
         crate::histograms::seal_late(series, histograms, entry, &mut sealed);
-        for (key, value) in sealed.take_spill(0).iter().flat_map(|all| all.iter()) {
+        let [from, to] = [ChunkKey::first(i32::MIN, 0), ChunkKey::first(i32::MAX, 0)];
+        for (key, value) in sealed.in_memory(from, to) {
             chunks.push(place, key.first_ms, |out| out.extend_from_slice(value));
         }
     }

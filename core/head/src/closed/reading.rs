@@ -113,18 +113,20 @@ impl Head {
         self.read().late_merges.by_day().clone()
     }
 
-    /// Series that may have samples of `day`, in no order that matters: those among the next few thousand from a page on, and
-    /// the page to go on with, unless these were the last. Blocks.
+    /// The series that may have samples of `day` and `span`, in any order. Returns those among the next few thousand from a
+    /// page on, and the page to continue with, unless these were the last. Blocks.
     ///
     /// # Errors
     /// When an evicted page cannot be read.
     pub fn closed_series(
         &self,
         day: Day,
+        span: ClosedSpan,
         from_page: u32,
     ) -> Result<(Vec<ClosedSeries>, Option<u32>), Failure> {
         let mut buffer = Vec::new();
-        self.series_in(day.range(), from_page, |state, series, pairs| {
+        let range = self.read().range_of_span(day, span);
+        self.series_in(range, from_page, |state, series, pairs| {
             let (tenant, labels) = state.tenant_and_labels(pairs, &mut buffer)?;
             Some(ClosedSeries { tenant, labels, series })
         })
@@ -271,6 +273,17 @@ impl Head {
 }
 
 impl State {
+    /// The part of `day` that includes every window for which [`Wanted::may_have`] holds. With churn, most series of a day have
+    /// no samples in a span of two hours.
+    fn range_of_span(&self, day: Day, ClosedSpan { from, to }: ClosedSpan) -> TimeRange {
+        let first_hour = window_hour(day.range().start_ms);
+        let latecomers = self.sealed.closed.latecomers();
+        let late = latecomers.filter(|(hour, entry)| *hour >= first_hour && *entry > from.entry);
+        let start_ms =
+            late.map(|(hour, _)| i64::from(hour) * HOUR_MS).fold(from.before_ms, i64::min);
+        day.range().intersection(TimeRange::new(start_ms, to.before_ms.saturating_sub(1)))
+    }
+
     pub(super) fn tenant_and_labels(
         &self,
         pairs: &[u32],

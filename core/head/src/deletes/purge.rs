@@ -77,7 +77,7 @@ impl State {
         };
         let found = delete.selectors.iter().flat_map(|it| matching::find(self, &delete.tenant, it));
         let refs: Vec<u32> = found.collect::<BTreeSet<u32>>().into_iter().collect();
-        self.seal_series(&refs, Spiller::to(store));
+        self.seal_series(&refs, self.spiller(store));
         self.exemplars.delete(tenant, &refs, delete.range);
         if delete.is_whole_tenant() {
             self.metadata.retain(self.progress.epoch, |owner, _| owner != tenant);

@@ -167,8 +167,12 @@ impl KeptCommands {
 
     /// Notes that a checkpoint has it as it is.
     pub(crate) fn written(&mut self, is_on: bool) {
-        self.gone.clear();
         self.is_stored = is_on || !self.entries.is_empty();
+    }
+
+    /// Notes that this checkpoint is on disk, and has deleted the commands that were gone.
+    pub(crate) fn persisted(&mut self) {
+        self.gone.clear();
     }
 }
 
@@ -181,8 +185,10 @@ impl State {
         record: &mut RecordWriter,
     ) {
         let Forwarding { positions, kept, .. } = &self.forwarding;
+        // After a failed checkpoint, entries that were gone may have been kept again.
+        let covered = kept.covered().unwrap_or_default();
         for gone in kept.gone.iter().filter(|gone| gone.bytes > 0) {
-            for entry in gone.first..=gone.last {
+            for entry in (gone.first..=gone.last).filter(|entry| !covered.contains(entry)) {
                 batch.delete(Column::Pages, &command_key(state_id, entry));
             }
         }

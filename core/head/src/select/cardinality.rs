@@ -12,7 +12,9 @@ use model::{TenantId, TimeRange};
 use super::pair_counter::{PairCounter, PairSeries};
 use crate::head::Head;
 use crate::histograms::SeriesHistograms;
+use crate::index::postings::Postings;
 use crate::select::hidden::HiddenSeries;
+use crate::select::steps::{SteppedRead, until_current};
 use crate::state::State;
 
 /// Counts the series of `tenant` and what they are made of.
@@ -29,37 +31,42 @@ pub fn partial_cardinality(
     after: Option<&PairPosition>,
     pass_bytes: usize,
 ) -> PartialCardinality {
-    let mut partial = PartialCardinality::default();
-    let mut counter = PairCounter::new(after, pass_bytes);
-    for head in heads {
-        let hidden = HiddenSeries::in_memory(head, tenant, TimeRange::ALL);
-        let state = head.read();
-        let Some(number) = state.index.find_tenant(tenant.as_str()) else { continue };
-        let Some(root) = state.index.root(number) else { continue };
-        let visible = state.index.postings(root).iter().filter(|it| !hidden.contains(*it));
-        if after.is_none() {
-            count_series(&state, visible.clone(), &mut partial);
+    until_current(|locking| {
+        let mut partial = PartialCardinality::default();
+        let mut counter = PairCounter::new(after, pass_bytes);
+        for head in heads {
+            let hidden = HiddenSeries::in_memory(head, tenant, TimeRange::ALL);
+            let read = &mut SteppedRead::new(head, locking);
+            let index = &read.state().index;
+            let Some(number) = index.find_tenant(tenant.as_str()) else { continue };
+            let Some(root) = index.root(number) else { continue };
+            let needs_series = after.is_none() || !hidden.0.is_empty();
+            let all = if needs_series { index.postings(root).clone() } else { Postings::default() };
+            let visible = all.iter().filter(|series| !hidden.contains(*series));
+            if after.is_none() {
+                read.visit_each(visible.clone(), |state, it| {
+                    count_series(state, it, &mut partial);
+                })?;
+            }
+            let series =
+                if hidden.0.is_empty() { PairSeries::All } else { PairSeries::of(read, visible)? };
+            counter.add(read, number, |_| true, &series)?;
         }
-        let series =
-            if hidden.0.is_empty() { PairSeries::All } else { PairSeries::of(&state, visible) };
-        counter.add(&state, state.index.names(number), &series);
-    }
-    counter.finish(partial)
+        Ok(counter.finish(partial))
+    })
 }
 
-/// Adds a head's series, and what of them is open.
-fn count_series(state: &State, refs: impl Iterator<Item = u32>, partial: &mut PartialCardinality) {
-    for series in refs {
-        partial.series += 1;
-        let Some((page, at)) = state.pages.find(series) else { continue };
-        let floats = page.open(at);
-        let histograms = state.histograms.of(series).and_then(SeriesHistograms::open);
-        let histograms = histograms.map(|(first_ms, _)| first_ms);
-        for first_ms in floats.first_ms().into_iter().chain(histograms) {
-            partial.open_chunks += 1;
-            let range = partial.range.get_or_insert(TimeRange::new(first_ms, first_ms));
-            range.start_ms = range.start_ms.min(first_ms);
-            range.end_ms = range.end_ms.max(floats.last_ms());
-        }
+/// Adds a series, and its open chunks.
+fn count_series(state: &State, series: u32, partial: &mut PartialCardinality) {
+    partial.series += 1;
+    let Some((page, at)) = state.pages.find(series) else { return };
+    let floats = page.open(at);
+    let histograms = state.histograms.of(series).and_then(SeriesHistograms::open);
+    let histograms = histograms.map(|(first_ms, _)| first_ms);
+    for first_ms in floats.first_ms().into_iter().chain(histograms) {
+        partial.open_chunks += 1;
+        let range = partial.range.get_or_insert(TimeRange::new(first_ms, first_ms));
+        range.start_ms = range.start_ms.min(first_ms);
+        range.end_ms = range.end_ms.max(floats.last_ms());
     }
 }

@@ -1,8 +1,9 @@
 //! The part of a selection that is evicted.
 //!
-//! Which pages may have something of it is decided under the lock, at the instant of the selection. They are read afterwards,
+//! Which pages may have something of it is decided under the lock, when the selection reaches them. They are read afterwards,
 //! one by one and without the lock, as they were at that instant: writes do not wait for a query's disk.
 
+use std::collections::VecDeque;
 use std::hash::Hash as _;
 use std::sync::{Arc, LazyLock};
 
@@ -14,16 +15,15 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::dirty_pages::PAGE_LEN;
 use crate::evicted::{EvictedPage, PairReader};
 use crate::head::Head;
+use crate::index::PairId;
 use crate::pages::Page;
 use crate::read_cache::{ReadCache, RowsVersion};
-use crate::select::matching::{PairFilter, Search};
+use crate::select::matching::{PairFilter, Search, retain_possible};
 use crate::select::scan::{SelectedSeries, has_moved};
+use crate::select::steps::{Outdated, SteppedRead, end_step, step_len};
 use crate::state::{State, StoreView};
 
-/// Series whose labels are read under one lock.
-pub(crate) const SERIES_UNDER_LOCK: usize = 4096;
-
-/// The series of a page that pass the filters with a given hash. With churn, a selector matches a few series in each of many
+/// The series of a page that pass the filter with a given hash. With churn, a selector matches a few series in each of many
 /// pages, and decoding the others takes longer than the rest of the query. Holds about 50,000 series.
 static RECENT_MATCHES: LazyLock<ReadCache<(RowsVersion, u128), Page>> =
     LazyLock::new(|| ReadCache::new(8 << 20));
@@ -34,9 +34,14 @@ pub(crate) struct EvictedSelection<'a> {
     head: &'a Head,
     /// Of the state whose pages these are.
     state_id: u64,
-    pages: Vec<Arc<EvictedPage>>,
-    /// A series has to pass one of them; `None` for all series.
-    filters: Option<Vec<PairFilter>>,
+    /// Ascending.
+    pages: VecDeque<Arc<EvictedPage>>,
+    /// `None` for all series.
+    filter: Option<PairFilter>,
+    /// Computed for the first page.
+    filter_hash: Option<u128>,
+    /// Whether no series has been forgotten before it was read.
+    is_whole: bool,
     range: TimeRange,
     left_before_ms: TimestampMs,
     /// The partition's, while it has series of others.
@@ -48,21 +53,12 @@ pub(crate) type SeriesVisitor<'a> =
     dyn FnMut(&State, SelectedSeries, &[u32]) -> Result<(), OpError> + 'a;
 
 impl<'a> EvictedSelection<'a> {
-    /// The series in `range` that any of `searches` finds in `state`, the head's.
-    pub(crate) fn new(
-        head: &'a Head,
-        state: &State,
-        searches: &[Search],
-        range: TimeRange,
-    ) -> Self {
-        let (mut numbers, mut filters) = (Vec::new(), Vec::new());
-        if state.evicted.may_overlap(state.held(range)) {
-            numbers.extend(searches.iter().flat_map(|search| search.evicted_pages(state)));
-            numbers.sort_unstable();
-            numbers.dedup();
-            filters.extend(searches.iter().filter_map(Search::filter));
-        }
-        Self { filters: Some(filters), ..Self::of_pages(head, state, numbers, range) }
+    /// The series in `range` that `search` finds in `state`, the head's.
+    pub(crate) fn new(head: &'a Head, state: &State, search: &Search, range: TimeRange) -> Self {
+        let may_overlap = state.evicted.may_overlap(state.held(range));
+        let numbers = if may_overlap { search.evicted_pages(state) } else { Vec::new() };
+        let filter = if numbers.is_empty() { None } else { search.filter() };
+        Self { filter, ..Self::of_pages(head, state, numbers, range) }
     }
 
     /// The series in `range` of those of these pages that are evicted, whatever their tenants and labels are.
@@ -79,114 +75,177 @@ impl<'a> EvictedSelection<'a> {
             head,
             state_id: head.state_id(),
             pages: pages.cloned().collect(),
-            filters: None,
+            filter: None,
+            filter_hash: None,
+            is_whole: true,
             range,
             left_before_ms: state.left_before_ms(),
             region: state.region_among_foreign().cloned(),
         }
     }
 
-    /// Whether there is no page to read.
-    pub(crate) const fn is_empty(&self) -> bool {
+    /// Adds a page that is behind all others, if it has samples in the range.
+    pub(crate) fn add_page(&mut self, page: &Arc<EvictedPage>) {
+        if !self.range.is_empty() && page.overlaps(self.range) {
+            self.pages.push_back(Arc::clone(page));
+        }
+    }
+
+    pub(crate) fn has_page(&self, number: u32) -> bool {
+        self.pages.binary_search_by_key(&number, |page| page.number()).is_ok()
+    }
+
+    pub(crate) fn set_filter(&mut self, filter: PairFilter) {
+        self.filter = Some(filter);
+    }
+
+    /// May omit the pages that have none of `pairs`.
+    ///
+    /// # Errors
+    /// When the read has to start again.
+    pub(crate) fn hint(
+        &mut self,
+        read: &mut SteppedRead<'_>,
+        pairs: &[PairId],
+    ) -> Result<(), Outdated> {
+        let mut numbers = self.pages.iter().map(|page| page.number()).collect();
+        retain_possible(read, pairs, &mut numbers)?;
+        let mut numbers = numbers.into_iter().peekable();
+        self.pages.retain(|page| numbers.next_if_eq(&page.number()).is_some());
+        Ok(())
+    }
+
+    /// Whether there is no page left to read.
+    pub(crate) fn is_empty(&self) -> bool {
         self.pages.is_empty()
     }
 
     /// How many series are looked at, at most.
-    pub(crate) const fn series_max(&self) -> usize {
+    pub(crate) fn series_max(&self) -> usize {
         self.pages.len() * PAGE_LEN as usize
     }
 
-    /// Reads the pages and shows `visit` the series, ascending. `check` is asked before each page. Returns whether all are
-    /// still there: one that has been forgotten since the selection's instant is not shown.
+    /// Whether all series that were read still existed. Those that were forgotten since the selection are not shown.
+    pub(crate) const fn is_whole(&self) -> bool {
+        self.is_whole
+    }
+
+    /// Reads the next page, and shows `visit` its series in ascending order, under the head's lock.
     ///
     /// # Errors
-    /// When a page cannot be read, the state has been replaced, or one of the two says so.
-    pub(crate) fn visit(
-        self,
-        check: &dyn Fn() -> Result<(), OpError>,
+    /// When the page cannot be read, the state has been replaced, or `visit` says so.
+    pub(crate) fn visit_page(&mut self, visit: &mut SeriesVisitor<'_>) -> Result<(), OpError> {
+        self.visit_page_with(&[], visit)
+    }
+
+    /// As [`Self::visit_page`], and also shows the series of that page that one of `others` matches.
+    fn visit_page_with(
+        &mut self,
+        others: &[&Self],
         visit: &mut SeriesVisitor<'_>,
-    ) -> Result<bool, OpError> {
+    ) -> Result<(), OpError> {
+        let Some(evicted) = self.pages.pop_front() else { return Ok(()) };
         let store = StoreView { state_id: self.state_id, ..self.head.store() };
-        let (mut found, mut is_whole) = (Vec::new(), true);
-        let filters_hash = self.filters_hash();
-        let is_exact = self.filters.iter().flatten().all(PairFilter::is_exact);
-        for evicted in &self.pages {
-            check()?;
-            let (number, read) = (evicted.number(), self.read(evicted, filters_hash, &store));
-            found.clear();
-            if let Ok(page) = &read {
-                found.extend(page.refs(number).filter_map(|(series, at)| {
-                    let series =
-                        SelectedSeries::of(series, page, at, self.range, self.left_before_ms);
-                    Some((series?, at))
-                }));
+        let number = evicted.number();
+        let is_shared = !others.is_empty();
+        let read = if is_shared {
+            evicted.read(&store).map(Arc::new)
+        } else {
+            self.read(&evicted, &store)
+        };
+        let state = self.head.read();
+        if self.head.state_id() != self.state_id {
+            return Err(has_moved());
+        }
+        let page = match read {
+            Ok(page) => page,
+            Err(_)
+                if state.evicted.page(number).is_none() && state.pages.page(number).is_none() =>
+            {
+                self.is_whole = false;
+                return Ok(());
             }
-            let state = self.head.read();
-            if self.head.state_id() != self.state_id {
-                return Err(has_moved());
+            Err(error) => {
+                store.note(&error);
+                return Err(unreadable(&error));
             }
-            let page = match read {
-                Ok(page) => page,
-                Err(_)
-                    if state.evicted.page(number).is_none()
-                        && state.pages.page(number).is_none() =>
-                {
-                    is_whole = false;
-                    continue;
-                }
-                Err(error) => {
-                    store.note(&error);
-                    return Err(unreadable(&error));
-                }
-            };
-            for (series, at) in &found {
-                // The numbers of its pairs mean what they did as long as it lives.
-                let lives = state.has_series(series.series);
-                is_whole &= lives;
-                let pairs = page.pairs(*at);
-                if lives && (is_exact || self.matches(&state, pairs)) && self.is_own(&state, pairs)
-                {
-                    visit(&state, *series, pairs)?;
-                }
+        };
+        for (series, at) in page.refs(number) {
+            let found = SelectedSeries::of(series, &page, at, self.range, self.left_before_ms);
+            let Some(found) = found else { continue };
+            // The numbers of its pairs mean what they did as long as it lives.
+            let lives = state.has_series(series);
+            self.is_whole &= lives;
+            let pairs = page.pairs(at);
+            let matches =
+                |it: &Self| (!is_shared || it.may_match(pairs)) && it.matches(&state, pairs);
+            let is_found = lives && (matches(self) || others.iter().any(|it| matches(it)));
+            if is_found && self.is_own(&state, pairs) {
+                visit(&state, found, pairs)?;
             }
         }
-        Ok(is_whole)
+        Ok(())
     }
 
-    fn filters_hash(&self) -> Option<u128> {
-        let filters = self.filters.as_ref().filter(|_| !self.is_empty())?;
-        let mut hasher = Xxh3::new();
-        filters.hash(&mut hasher);
-        Some(hasher.digest128())
-    }
-
-    /// A page with only the series that may pass the filters.
+    /// A page with only the series that may pass the filter.
     fn read(
-        &self,
+        &mut self,
         evicted: &EvictedPage,
-        filters_hash: Option<u128>,
         store: &StoreView<'_>,
     ) -> Result<Arc<Page>, StorageError> {
-        let Some(filters_hash) = filters_hash else { return evicted.read(store).map(Arc::new) };
-        let key = (evicted.version(), filters_hash);
+        let Some(filter) = &self.filter else { return evicted.read(store).map(Arc::new) };
+        let filter_hash = *self.filter_hash.get_or_insert_with(|| {
+            let mut hasher = Xxh3::new();
+            filter.hash(&mut hasher);
+            hasher.digest128()
+        });
+        let key = (evicted.version(), filter_hash);
         if let Some(page) = RECENT_MATCHES.get(key) {
             return Ok(page);
         }
         let mut page = evicted.read(store)?;
-        page.retain(|_, pairs| self.filters.iter().flatten().any(|it| it.may_match(pairs)));
+        page.retain(|_, pairs| filter.may_match(pairs));
         let page = Arc::new(page);
         RECENT_MATCHES.put(key, &page, page.heap_bytes());
         Ok(page)
     }
 
+    fn may_match(&self, pairs: &[u32]) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter.may_match(pairs))
+    }
+
+    /// Whether a series that [may match](Self::may_match) does so.
     fn matches(&self, state: &State, pairs: &[u32]) -> bool {
-        self.filters.iter().flatten().any(|filter| filter.matches(&state.index, pairs))
+        self.filter.as_ref().is_none_or(|it| it.is_exact() || it.matches(&state.index, pairs))
     }
 
     fn is_own(&self, state: &State, pairs: &[u32]) -> bool {
         let Some(region) = &self.region else { return true };
         state.position(pairs).is_none_or(|position| region.contains(position))
     }
+}
+
+/// As [`EvictedSelection::visit_page`], for the first page of any of `selections`, which are of one head. The page is read once
+/// for all of them. Returns `false` if none has a page left.
+///
+/// # Errors
+/// As [`EvictedSelection::visit_page`].
+pub(crate) fn visit_first_page(
+    selections: &mut [EvictedSelection<'_>],
+    visit: &mut SeriesVisitor<'_>,
+) -> Result<bool, OpError> {
+    let fronts = selections.iter().filter_map(|it| it.pages.front());
+    let Some(page) = fronts.min_by_key(|page| page.number()).cloned() else { return Ok(false) };
+    let mut sharing = selections
+        .iter_mut()
+        .filter(|it| it.pages.front().is_some_and(|it| Arc::ptr_eq(it, &page)));
+    let Some(first) = sharing.next() else { return Ok(false) };
+    let others = sharing.map(|other| {
+        other.pages.pop_front();
+        &*other
+    });
+    first.visit_page_with(&others.collect::<Vec<_>>(), visit)?;
+    Ok(true)
 }
 
 /// Shows `visit` the ref and the pairs of each series that was found at one instant: `refs` in memory, and `evicted`. Those
@@ -197,11 +256,11 @@ impl<'a> EvictedSelection<'a> {
 pub(crate) fn visit_found(
     head: &Head,
     refs: &[u32],
-    evicted: EvictedSelection<'_>,
+    mut evicted: EvictedSelection<'_>,
     visit: &mut impl FnMut(&State, u32, &[u32]) -> Result<(), OpError>,
 ) -> Result<(), OpError> {
     let mut reader = PairReader::new(head);
-    for part in refs.chunks(SERIES_UNDER_LOCK) {
+    for part in refs.chunks(step_len()) {
         let state = head.read();
         for series in part {
             let pairs = reader.pairs(&state, *series).map_err(|error| unreadable(&error))?;
@@ -209,8 +268,12 @@ pub(crate) fn visit_found(
                 visit(&state, *series, pairs)?;
             }
         }
+        drop(state);
+        end_step(part.len());
     }
-    evicted.visit(&|| Ok(()), &mut |state, found, pairs| visit(state, found.series, pairs))?;
+    while !evicted.is_empty() {
+        evicted.visit_page(&mut |state, found, pairs| visit(state, found.series, pairs))?;
+    }
     Ok(())
 }
 

@@ -8,8 +8,9 @@ use model::exemplar::{Exemplar, SeriesExemplars};
 use model::{Labels, Matcher, TenantId, TimeRange};
 
 use crate::head::Head;
-use crate::select::matching;
+use crate::select::matching::Search;
 use crate::select::prematch::prematch;
+use crate::select::steps::{Outdated, SteppedRead};
 use crate::state::State;
 
 /// Exemplars within `range` of the series that satisfy any of the matcher sets: sorted by series.
@@ -23,14 +24,10 @@ pub fn exemplars(
     for head in heads {
         let sets = matcher_sets.iter().map(|set| prematch(head, tenant, set, TimeRange::ALL));
         let sets: Vec<_> = sets.map(Cow::into_owned).collect();
-        let state = head.read();
-        for series in selected(&state, tenant, &sets) {
-            let exemplars = of_series(&state, tenant, series, range);
-            let pairs = state.pages.pairs(series);
-            if !exemplars.is_empty() && !pairs.is_empty() {
-                let labels = state.index.labels(pairs, &mut Vec::new());
-                found.entry(labels).or_default().extend(exemplars);
-            }
+        for (labels, exemplars) in
+            head.read_in_steps(|read| of_head(head, read, tenant, &sets, range))
+        {
+            found.entry(labels).or_default().extend(exemplars);
         }
     }
     let each = found.into_iter().map(|(labels, mut exemplars)| {
@@ -41,14 +38,52 @@ pub fn exemplars(
     each.collect()
 }
 
+/// The exemplars of one head, by series.
+fn of_head(
+    head: &Head,
+    read: &mut SteppedRead<'_>,
+    tenant: &TenantId,
+    matcher_sets: &[Vec<Matcher>],
+    range: TimeRange,
+) -> Result<Vec<(Labels, Vec<Exemplar>)>, Outdated> {
+    let mut found = Vec::new();
+    for series in selected(head, read, tenant, matcher_sets)? {
+        let state = read.state();
+        let exemplars = of_series(state, tenant, series, range);
+        let work = 1 + exemplars.len();
+        let pairs = state.pages.pairs(series);
+        if !exemplars.is_empty() && !pairs.is_empty() {
+            found.push((state.index.labels(pairs, &mut Vec::new()), exemplars));
+        }
+        read.report(work)?;
+    }
+    Ok(found)
+}
+
 /// Series with exemplars that satisfy any of the matcher sets, ascending. Few series have exemplars, so
 /// these are looked for among the selected ones.
-fn selected(state: &State, tenant: &TenantId, matcher_sets: &[Vec<Matcher>]) -> Vec<u32> {
-    let Some(number) = state.index.find_tenant(tenant.as_str()) else { return Vec::new() };
-    let sets = matcher_sets.iter().map(|matchers| matching::find(state, tenant, matchers));
-    let sets: Vec<Vec<u32>> = sets.collect();
-    let is_selected = |series: &u32| sets.iter().any(|refs| refs.binary_search(series).is_ok());
-    state.exemplars.series(number).filter(is_selected).collect()
+fn selected(
+    head: &Head,
+    read: &mut SteppedRead<'_>,
+    tenant: &TenantId,
+    matcher_sets: &[Vec<Matcher>],
+) -> Result<Vec<u32>, Outdated> {
+    let state = read.state();
+    let Some(number) = state.index.find_tenant(tenant.as_str()) else { return Ok(Vec::new()) };
+    let with_exemplars: Vec<u32> = state.exemplars.series(number).collect();
+    let mut is_selected = vec![false; with_exemplars.len()];
+    for matchers in matcher_sets.iter().filter(|_| !with_exemplars.is_empty()) {
+        let search = Search::in_steps(read, tenant, matchers)?;
+        // An empty range omits evicted pages, which have no exemplars.
+        let mut matches = search.matches(head, read, TimeRange::new(0, -1))?;
+        while let Some(step) = matches.next(read, || {})? {
+            let refs = step.refs.iter().chain(&step.without_samples);
+            let places = refs.filter_map(|it| with_exemplars.binary_search(it).ok());
+            places.for_each(|place| is_selected[place] = true);
+        }
+        read.report(0)?;
+    }
+    Ok(with_exemplars.into_iter().zip(is_selected).filter(|(_, is)| *is).map(|it| it.0).collect())
 }
 
 fn of_series(state: &State, tenant: &TenantId, series: u32, range: TimeRange) -> Vec<Exemplar> {

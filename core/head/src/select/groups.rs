@@ -1,21 +1,22 @@
 //! Groups of series by the numbers of their label pairs.
 //!
 //! Equal labels have equal numbers, so which group a series is in is decided without looking at a
-//! text, but once a name; labels are written down once a group, at the end. The rules are those of
+//! text, but once a name; labels are written once a group, under the lock of its first series. The rules are those of
 //! `promql::bind::GroupMap::bind`.
 
 use std::hash::BuildHasher;
 
 use hashbrown::{DefaultHashBuilder, HashTable};
+use model::Labels;
 use model::labels::{LabelsWriter, METRIC_NAME};
 use model::prefetch::{PREFETCHED_SERIES, prefetch};
 use promql::ast::Grouping;
 use promql::bind::{GroupMap, METADATA_LABELS};
-use promql::op::OpError;
 use promql::roster::{Roster, labels_bytes, series_index};
 use smallvec::SmallVec;
 
 use crate::index::{Index, NameId, PairId, TenantNumber};
+use crate::select::steps::SERIES_UNDER_LOCK;
 use crate::state::State;
 
 /// What a group takes besides its pairs and labels, in bytes: where its key ends, and a table entry with room to grow.
@@ -50,6 +51,10 @@ pub(crate) struct Groups<'a> {
     by_key: HashTable<u32>,
     hasher: DefaultHashBuilder,
     of: Vec<u32>,
+    /// The labels of the first groups.
+    labels: Vec<Labels>,
+    /// How many series there will be.
+    series: usize,
 }
 
 /// The pairs that make each group, one group after the other.
@@ -81,21 +86,19 @@ impl<'a> Groups<'a> {
             by_key: HashTable::with_capacity(groups),
             hasher: DefaultHashBuilder::default(),
             of: Vec::with_capacity(series),
+            labels: Vec::new(),
+            series,
         }
     }
 
-    /// Whether all series are in one group, so that no labels are needed.
-    pub(crate) fn is_one(&self) -> bool {
-        !self.grouping.is_without && self.grouping.labels.is_empty()
-    }
-
-    /// Adds the next series where that is so; returns how many bytes that took.
-    pub(crate) fn add_to_the_one(&mut self) -> usize {
-        if self.keys.ends.is_empty() {
-            self.keys.ends.push(0);
-        }
-        self.of.push(0);
-        size_of::<u32>()
+    /// Makes room for the groups of the next step. Growing a large table takes too long to do it under the head's lock.
+    pub(crate) fn reserve_step(&mut self) {
+        let Self { keys, by_key, hasher, .. } = self;
+        let groups = (self.series - self.of.len()).min(SERIES_UNDER_LOCK).min(keys.ends.len());
+        by_key.reserve(groups, |group| hasher.hash_one(keys.get(*group as usize)));
+        keys.pairs.reserve(groups * self.key.len());
+        keys.ends.reserve(groups);
+        self.labels.reserve(groups);
     }
 
     /// Loads what [`Groups::add`] will probably read for these series into the CPU's cache.
@@ -129,25 +132,28 @@ impl<'a> Groups<'a> {
         Some(size_of::<u32>() + size_of_val(key) + GROUP_BYTES)
     }
 
-    /// Writes the labels of the groups, under the lock under which series were added. `charge` gets the bytes of each.
-    pub(crate) fn finish(
-        self,
-        index: &Index,
-        mut charge: impl FnMut(usize) -> Result<(), OpError>,
-    ) -> Result<GroupMap, OpError> {
-        let count = self.keys.ends.len();
-        let (mut labels, mut buffer) = (Vec::with_capacity(count), Vec::new());
+    /// Writes the labels of the new groups, under the lock under which their series were added. Returns their bytes.
+    pub(crate) fn write_labels(&mut self, index: &Index) -> usize {
+        let new = self.labels.len()..self.keys.ends.len();
+        self.labels.reserve(new.len());
+        let mut buffer = Vec::new();
         let mut writer = LabelsWriter::default();
-        for start in (0..count).step_by(PREFETCHED_SERIES) {
-            let keys = (start..count.min(start + PREFETCHED_SERIES)).map(|it| self.keys.get(it));
+        let mut bytes = 0;
+        for start in new.clone().step_by(PREFETCHED_SERIES) {
+            let keys = (start..new.end.min(start + PREFETCHED_SERIES)).map(|it| self.keys.get(it));
             index.prefetch_values(keys.clone(), &mut buffer);
             for key in keys {
                 let group = writer.write(key, |pair| index.pair_texts(PairId(pair)));
-                charge(labels_bytes(&group))?;
-                labels.push(group);
+                bytes += labels_bytes(&group);
+                self.labels.push(group);
             }
         }
-        Ok(GroupMap { groups: Roster::shared(labels), of: self.of })
+        bytes
+    }
+
+    /// The groups, all of which have their labels.
+    pub(crate) fn finish(self) -> GroupMap {
+        GroupMap { groups: Roster::shared(self.labels), of: self.of }
     }
 
     /// Sets `key` to the pairs of a series that count. They are mostly in the same places as those of the previous series,
@@ -220,7 +226,6 @@ impl<'a> Groups<'a> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use model::Labels;
     use proptest::prelude::{prop, prop_assert_eq, proptest};
 
     use super::*;
@@ -242,12 +247,13 @@ mod tests {
             let labels: Vec<String> = listed.iter().map(|name| NAMES[*name].to_owned()).collect();
             let names: BTreeSet<&str> = listed.iter().map(|name| NAMES[*name]).collect();
             let (grouping, state) = (Grouping { is_without, labels }, rig.head.read());
-            let mut groups = Groups::new(&grouping, false, 0);
+            let mut groups = Groups::new(&grouping, false, all.len());
             for series in &all {
                 groups.prefetch(&state, [rig.refs[series].0, 1000].into_iter());
                 groups.add(&state, state.pages.pairs(rig.refs[series].0)).unwrap();
             }
-            let GroupMap { groups, of } = groups.finish(&state.index, |_| Ok(())).unwrap();
+            groups.write_labels(&state.index);
+            let GroupMap { groups, of } = groups.finish();
             prop_assert_eq!(groups.series.iter().collect::<BTreeSet<_>>().len(), groups.len());
             for (series, group) in all.iter().zip(of) {
                 let expected = series.retain(|name| names.contains(name) != is_without);

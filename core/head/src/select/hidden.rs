@@ -1,16 +1,17 @@
 //! The series that lists of series and labels omit, because deletes hide all their samples in the requested range.
 
+use std::borrow::Cow;
+
 use model::series::SeriesRequest;
 use model::{Matcher, TenantId, TimeRange};
 use promql::op::OpError;
+use promql::source::Selection;
 
 use crate::dirty_pages::PAGE_LEN;
 use crate::head::Head;
 use crate::select::evicted::EvictedSelection;
-use crate::select::labels::matching_refs;
-use crate::select::matching::Search;
 use crate::select::plan::ScanPlan;
-use crate::select::scan::HeadScan;
+use crate::select::scan::HeadSelection;
 
 /// Refs of one head, ascending. Finding them may read the store, so the caller must not hold the head's lock.
 #[derive(Debug, Default)]
@@ -19,17 +20,27 @@ pub(super) struct HiddenSeries(pub(super) Vec<u32>);
 impl HiddenSeries {
     /// Those among the series of a request.
     pub(super) fn of(head: &Head, request: &SeriesRequest) -> Result<Self, OpError> {
-        let begun = begin(head, &request.tenant, &request.matcher_sets, request.range);
-        let Some((mut scan, evicted)) = begun else { return Ok(Self::default()) };
-        scan.add_evicted(evicted, None, None)?;
-        Ok(Self(scan.into_hidden()))
+        let SeriesRequest { tenant, matcher_sets, range, .. } = request;
+        let mut hidden = Vec::new();
+        for matchers in selectors(head, tenant, matcher_sets, *range).iter() {
+            let (mut selection, evicted) = select(head, tenant, matchers, *range);
+            selection.add_evicted(evicted, None, None)?;
+            hidden.append(&mut selection.into_hidden());
+        }
+        Ok(Self::sorted(hidden))
     }
 
     /// Those among all of a tenant's series in memory.
     pub(super) fn in_memory(head: &Head, tenant: &TenantId, range: TimeRange) -> Self {
-        Self(
-            begin(head, tenant, &[], range).map(|(scan, _)| scan.into_hidden()).unwrap_or_default(),
-        )
+        let hidden =
+            |matchers: &Vec<Matcher>| select(head, tenant, matchers, range).0.into_hidden();
+        Self::sorted(selectors(head, tenant, &[], range).iter().flat_map(hidden).collect())
+    }
+
+    fn sorted(mut refs: Vec<u32>) -> Self {
+        refs.sort_unstable();
+        refs.dedup();
+        Self(refs)
     }
 
     /// Whether there may be some for a request.
@@ -49,20 +60,30 @@ impl HiddenSeries {
     }
 }
 
-/// A scan over the series of `sets`, or without any, over those that deletes select; `None` if no delete applies.
-fn begin<'a>(
+/// `sets`, or without any, the selectors of the deletes; none if no delete applies.
+fn selectors<'a>(
+    head: &Head,
+    tenant: &TenantId,
+    sets: &'a [Vec<Matcher>],
+    range: TimeRange,
+) -> Cow<'a, [Vec<Matcher>]> {
+    let state = head.read();
+    match state.deletes.within(tenant, state.held(range)) {
+        None => Cow::Borrowed(&[]),
+        Some(_) if !sets.is_empty() => Cow::Borrowed(sets),
+        Some(open) => {
+            let filter = open.filter.within(range);
+            filter.deletes().iter().flat_map(|delete| &delete.selectors).cloned().collect()
+        }
+    }
+}
+
+fn select<'a>(
     head: &'a Head,
     tenant: &TenantId,
-    sets: &[Vec<Matcher>],
+    matchers: &[Matcher],
     range: TimeRange,
-) -> Option<(HeadScan<'a>, EvictedSelection<'a>)> {
-    let state = head.read();
-    let filter = state.deletes.within(tenant, state.held(range))?.filter.within(range);
-    let deleted = filter.deletes().iter().flat_map(|it| &it.selectors).filter(|_| sets.is_empty());
-    let searches: Vec<_> =
-        sets.iter().chain(deleted).map(|set| Search::new(&state, tenant, set)).collect();
+) -> (HeadSelection<'a>, EvictedSelection<'a>) {
     let plan = ScanPlan { needs_starts: false, ..ScanPlan::ALL };
-    let mut scan = HeadScan::new(head, &state, &matching_refs(&state, &searches), range, plan);
-    scan.hide_deleted(&state, tenant);
-    Some((scan, EvictedSelection::new(head, &state, &searches, range)))
+    head.select_series(&Selection { tenant, matchers, range }, None, plan)
 }

@@ -12,7 +12,7 @@ use super::pair_counter::{PairCounter, PairSeries};
 use crate::head::Head;
 use crate::select::hidden::HiddenSeries;
 use crate::select::prematch::prematch_request;
-use crate::state::State;
+use crate::select::steps::{Outdated, SteppedRead, until_current};
 
 /// Counts the labels of the series that `request` chooses, as many as fit into `pass_bytes`.
 ///
@@ -24,28 +24,31 @@ pub fn label_cardinality(
     query: &LabelCardinalityQuery,
     pass_bytes: usize,
 ) -> Result<PartialCardinality, Failure> {
-    let mut partial = PartialCardinality::default();
-    let mut counter = PairCounter::new(query.after.as_ref(), pass_bytes);
-    for head in heads {
-        let request = &*prematch_request(head, request);
-        let hidden = HiddenSeries::in_memory(head, &request.tenant, request.range);
-        let state = head.read();
-        let Some(tenant) = state.index.find_tenant(request.tenant.as_str()) else { continue };
-        if query.after.is_none() {
-            partial.series += count_all(&state, request, &hidden);
+    let is_asked_for =
+        |name: &str| query.names.is_empty() || query.names.iter().any(|asked| asked == name);
+    let partial = until_current(|locking| {
+        let mut partial = PartialCardinality::default();
+        let mut counter = PairCounter::new(query.after.as_ref(), pass_bytes);
+        for head in heads {
+            let request = &*prematch_request(head, request);
+            let hidden = HiddenSeries::in_memory(head, &request.tenant, request.range);
+            let read = &mut SteppedRead::new(head, locking);
+            let tenant = read.state().index.find_tenant(request.tenant.as_str());
+            let Some(tenant) = tenant else { continue };
+            if query.after.is_none() {
+                partial.series += count_all(head, read, request, &hidden)?;
+            }
+            let is_all = request.matcher_sets.is_empty() && request.range == TimeRange::ALL;
+            let series = if is_all && hidden.0.is_empty() {
+                PairSeries::All
+            } else {
+                let refs = selected(head, read, request, &hidden)?;
+                PairSeries::of(read, refs.into_iter())?
+            };
+            counter.add(read, tenant, is_asked_for, &series)?;
         }
-        let is_all = request.matcher_sets.is_empty() && request.range == TimeRange::ALL;
-        let series = if is_all && hidden.0.is_empty() {
-            PairSeries::All
-        } else {
-            PairSeries::of(&state, selected(&state, request, &hidden).into_iter())
-        };
-        let is_asked_for =
-            |name: &str| query.names.is_empty() || query.names.iter().any(|asked| asked == name);
-        let names = state.index.names(tenant).filter(|it| is_asked_for(state.index.name_text(*it)));
-        counter.add(&state, names, &series);
-    }
-    let partial = counter.finish(partial);
+        Ok(counter.finish(partial))
+    });
     if partial.bytes() > query.bytes_max {
         return Err(labels_too_large(query.bytes_max));
     }
@@ -53,12 +56,17 @@ pub fn label_cardinality(
 }
 
 /// The series of the tenant that have samples in the request's range, whatever its matchers are.
-fn count_all(state: &State, request: &SeriesRequest, hidden: &HiddenSeries) -> u64 {
+fn count_all(
+    head: &Head,
+    read: &mut SteppedRead<'_>,
+    request: &SeriesRequest,
+    hidden: &HiddenSeries,
+) -> Result<u64, Outdated> {
     if request.range != TimeRange::ALL || !hidden.0.is_empty() {
         let everything = SeriesRequest { matcher_sets: vec![], ..request.clone() };
-        return selected(state, &everything, hidden).len() as u64;
+        return Ok(selected(head, read, &everything, hidden)?.len() as u64);
     }
-    let tenant = state.index.find_tenant(request.tenant.as_str());
-    let root = tenant.and_then(|tenant| state.index.root(tenant));
-    root.map_or(0, |root| u64::from(state.index.postings(root).len()))
+    let index = &read.state().index;
+    let root = index.find_tenant(request.tenant.as_str()).and_then(|tenant| index.root(tenant));
+    Ok(root.map_or(0, |root| u64::from(index.postings(root).len())))
 }

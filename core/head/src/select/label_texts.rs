@@ -3,6 +3,8 @@
 //! Most texts are in every head, so each head is searched only for those that the heads before it did not have. Series
 //! are checked by the numbers of their pairs; a text is read about once for each pair.
 
+mod indexed;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -13,22 +15,20 @@ use promql::op::OpError;
 
 use crate::head::Head;
 use crate::index::{Index, NameId, PairId, TenantNumber};
-use crate::select::evicted::{EvictedSelection, SERIES_UNDER_LOCK, visit_found};
+use crate::select::evicted::{EvictedSelection, visit_first_page};
 use crate::select::hidden::HiddenSeries;
-use crate::select::labels::{Charge, matching_refs, quick_searches, searches, truncate};
+use crate::select::labels::{Charge, quick_searches, truncate};
 use crate::select::matching::Search;
 use crate::select::prematch::prematch_request;
-use crate::select::scan::{has_moved, in_range};
+use crate::select::scan::in_range;
+use crate::select::steps::{PairWalk, SERIES_UNDER_LOCK, SteppedRead};
 use crate::state::State;
 
 /// Series and texts that may be checked for a list at once, in all heads together. Each takes some 30 ns.
 const LOOKS_AT_ONCE_MAX: u64 = 16_384;
 
-/// Copying and sorting a text takes as long as so many of these.
+/// Copying and sorting a text takes as long as this many of these.
 const INSERT_LOOKS: u64 = 8;
-
-/// What a value takes in all: it is inserted once, and looked up in a few heads.
-const VALUE_LOOKS: u64 = INSERT_LOOKS + 5;
 
 /// Texts that are gathered before those beyond a request's limit are dropped.
 const GATHERED_MIN: usize = 16_384;
@@ -58,15 +58,19 @@ struct Texts<'a> {
     hidden: HiddenSeries,
 }
 
-/// What is wanted of one head's series.
+/// What is wanted of the series of one search. They have all existed since then, so equal numbers mean equal pairs and names.
 struct HeadTexts {
-    /// Of the state in which the numbers are valid.
-    state_id: u64,
     tenant: TenantNumber,
     /// The label whose values are wanted; `None` for names.
     name: Option<NameId>,
     /// Pairs that are of another label, or whose text has been added. One that is displaced is checked again.
     checked: [u32; CHECKED_PAIRS],
+}
+
+/// The evicted pages that may have further texts.
+struct UnreadPages<'a> {
+    pages: EvictedSelection<'a>,
+    wanted: HeadTexts,
 }
 
 /// Label names of the series that a request asks for.
@@ -150,95 +154,123 @@ impl<'a> Texts<'a> {
     }
 
     fn add_head(&mut self, head: &Head) -> Result<(), OpError> {
-        let prematched = self.looks_left.is_none().then(|| prematch_request(head, self.request));
-        let request = prematched.as_deref().unwrap_or(self.request);
-        match self.looks_left {
-            None => self.hidden = HiddenSeries::of(head, request)?,
-            Some(_) if HiddenSeries::may_exist(head, request) => return Err(needs_thread()),
-            Some(_) => {}
+        if self.looks_left.is_some() {
+            return self.add_head_at_once(head);
         }
-        let state = head.read();
-        self.range = state.held(request.range);
-        let tenant = state.index.find_tenant(request.tenant.as_str());
-        let Some(tenant) = tenant.filter(|_| !self.range.is_empty()) else { return Ok(()) };
-        let name = self.label.and_then(|label| state.index.find_name(tenant, label));
-        if self.label.is_some() && name.is_none() {
-            return Ok(());
+        let request = &*prematch_request(head, self.request);
+        self.hidden = HiddenSeries::of(head, request)?;
+        if request.matcher_sets.is_empty() {
+            let unread = head.try_read_in_steps(|read| self.add_indexed(head, read))?;
+            return self.add_evicted(unread.into_iter().collect());
         }
-        let (state_id, checked) = (head.state_id(), [u32::MAX; CHECKED_PAIRS]);
-        let (mut wanted, mut refs) = (HeadTexts { state_id, tenant, name, checked }, Vec::new());
-        let evicted = if request.matcher_sets.is_empty() {
-            self.add_indexed(&state, tenant, name)?;
-            let unread = std::mem::take(&mut self.unread);
-            EvictedSelection::of_pages(head, &state, unread, request.range)
-        } else {
-            let mut searches = match self.looks_left {
-                Some(mut left) => {
-                    quick_searches(&state, request, &mut left).ok_or_else(needs_thread)?
-                }
-                None => searches(&state, request),
-            };
-            self.hint_missing(&state.index, name, &mut searches)?;
-            searches.iter().try_for_each(|search| self.look(search.checks()))?;
-            refs = matching_refs(&state, &searches);
-            refs.retain(|series| !self.hidden.contains(*series));
-            let (first, range) = (refs.len().min(SERIES_UNDER_LOCK), self.range);
-            for series in refs.drain(..first) {
-                let is_in_range = || has_samples(&state, series, range);
-                self.add_series(&state.index, state.pages.pairs(series), is_in_range, &mut wanted)?;
-            }
-            if !refs.is_empty() && self.looks_left.is_some() {
-                return Err(needs_thread());
-            }
-            refs.retain(|series| has_samples(&state, *series, range));
-            if first > 0 && state.evicted.may_overlap(range) {
-                self.hint_missing(&state.index, name, &mut searches)?;
-            }
-            EvictedSelection::new(head, &state, &searches, request.range)
-        };
-        drop(state);
-        self.add_rest(head, &refs, evicted, &mut wanted)
+        let mut all_unread = Vec::new();
+        for matchers in &request.matcher_sets {
+            let unread = head.try_read_in_steps(|read| {
+                let Some(wanted) = self.begin(read.state()) else { return Ok(None) };
+                let search = Search::in_steps(read, &request.tenant, matchers)?;
+                self.add_matches(head, read, search, wanted).map(Some)
+            })?;
+            all_unread.extend(unread.filter(|it| !it.pages.is_empty()));
+            self.make_room();
+        }
+        self.add_evicted(all_unread)
     }
 
-    /// Without matchers, the index has the texts: all names, or the values of `name`.
-    fn add_indexed(
-        &mut self,
-        state: &State,
-        tenant: TenantNumber,
-        name: Option<NameId>,
-    ) -> Result<(), OpError> {
-        let index = &state.index;
-        let Some(name) = name else {
-            return index.names(tenant).try_for_each(|name| {
-                self.add_if_in_range(state, index.name_text(name), index.pairs_of(name))
-            });
-        };
-        let pairs = index.pairs_of(name);
-        // If it gave up later, a worker would repeat the work.
-        let new_values = pairs.len().saturating_sub(self.found.len()) as u64;
-        if self.looks_left.is_some_and(|left| new_values * VALUE_LOOKS > left) {
+    fn add_head_at_once(&mut self, head: &Head) -> Result<(), OpError> {
+        if HiddenSeries::may_exist(head, self.request) {
             return Err(needs_thread());
         }
-        self.found.reserve(pairs.len().min(GATHERED_MIN).saturating_sub(self.found.len()));
-        pairs.iter().try_for_each(|pair| self.add_if_in_range(state, index.value(*pair), &[*pair]))
-    }
-
-    /// Lets `searches` skip the series and evicted pages that have only values of `name` that are found already.
-    fn hint_missing(
-        &mut self,
-        index: &Index,
-        name: Option<NameId>,
-        searches: &mut [Search],
-    ) -> Result<(), OpError> {
-        let Some(name) = name.filter(|_| !self.found.is_empty()) else { return Ok(()) };
-        let pairs = index.pairs_of(name);
-        let candidates_min = pairs.len() as u64 * CANDIDATES_PER_VALUE_MIN;
-        for search in searches.iter_mut().filter(|it| it.candidates() >= candidates_min) {
-            self.look(pairs.len() as u64)?;
-            let missing = pairs.iter().filter(|pair| !self.found.contains(index.value(**pair)));
-            search.hint(index, missing.copied().collect());
+        let state = head.read();
+        let read = &mut SteppedRead::of_locked(&state);
+        if self.request.matcher_sets.is_empty() {
+            let unread = self.add_indexed(head, read)?;
+            return if unread.is_none_or(|it| it.pages.is_empty()) {
+                Ok(())
+            } else {
+                Err(needs_thread())
+            };
+        }
+        if self.begin(&state).is_none() {
+            return Ok(());
+        }
+        let mut left = self.looks_left.unwrap_or_default();
+        // These searches find no evicted series.
+        for search in quick_searches(&state, self.request, &mut left).ok_or_else(needs_thread)? {
+            if let Some(wanted) = self.begin(&state) {
+                self.add_matches(head, read, search, wanted)?;
+            }
         }
         Ok(())
+    }
+
+    /// What is wanted of a head with this state; `None` if it has nothing.
+    fn begin(&mut self, state: &State) -> Option<HeadTexts> {
+        self.range = state.held(self.request.range);
+        let tenant = state.index.find_tenant(self.request.tenant.as_str());
+        let tenant = tenant.filter(|_| !self.range.is_empty())?;
+        let name = self.label.and_then(|label| state.index.find_name(tenant, label));
+        (self.label.is_none() || name.is_some()).then_some(HeadTexts {
+            tenant,
+            name,
+            checked: [u32::MAX; CHECKED_PAIRS],
+        })
+    }
+
+    /// Adds the texts of the series in memory that `search` finds.
+    fn add_matches<'b>(
+        &mut self,
+        head: &'b Head,
+        read: &mut SteppedRead<'_>,
+        mut search: Search,
+        mut wanted: HeadTexts,
+    ) -> Result<UnreadPages<'b>, OpError> {
+        let candidates = search.candidates();
+        if let Some(missing) = self.missing_pairs(read, wanted.tenant, candidates)? {
+            search.hint(read, missing)?;
+        }
+        self.look(search.checks())?;
+        let range = self.range;
+        let mut matches = search.matches(head, read, range)?;
+        while let Some(step) = matches.next(read, || self.make_room())? {
+            let state = read.state();
+            for (visited, series) in (1_usize..).zip(step.refs) {
+                // Only a read that keeps its lock has steps of this length.
+                if visited.is_multiple_of(2 * SERIES_UNDER_LOCK) {
+                    self.make_room();
+                }
+                if !self.hidden.contains(series) {
+                    let pairs = state.pages.pairs(series);
+                    let is_in_range = || has_samples(state, series, range);
+                    self.add_series(&state.index, pairs, is_in_range, &mut wanted)?;
+                }
+            }
+        }
+        let mut pages = matches.into_evicted();
+        if !pages.is_empty()
+            && let Some(missing) = self.missing_pairs(read, wanted.tenant, candidates)?
+        {
+            pages.hint(read, &missing)?;
+        }
+        Ok(UnreadPages { pages, wanted })
+    }
+
+    /// The pairs of the wanted label whose values are not found yet, if it pays to skip those of this many `candidates` that
+    /// have none of them.
+    fn missing_pairs(
+        &mut self,
+        read: &mut SteppedRead<'_>,
+        tenant: TenantNumber,
+        candidates: u64,
+    ) -> Result<Option<Vec<PairId>>, OpError> {
+        let Some(label) = self.label.filter(|_| !self.found.is_empty()) else { return Ok(None) };
+        let index = &read.state().index;
+        let values = index.find_name(tenant, label).map_or(0, |it| index.pairs_of(it).len()) as u64;
+        if candidates < values * CANDIDATES_PER_VALUE_MIN {
+            return Ok(None);
+        }
+        self.look(values)?;
+        let is_missing = |index: &Index, pair| !self.found.contains(index.value(pair));
+        Ok(Some(PairWalk::new(tenant, label).filter(read, is_missing)?))
     }
 
     /// Adds the wanted texts of a series with these pairs, if it is in range.
@@ -270,31 +302,32 @@ impl<'a> Texts<'a> {
         Ok(())
     }
 
-    /// Adds the texts of `refs` and of evicted series, and releases the head's lock in between so that writes continue.
-    fn add_rest(
+    /// Adds the texts of evicted series. The caller must not hold the head's lock.
+    fn add_evicted(&mut self, mut unread: Vec<UnreadPages<'_>>) -> Result<(), OpError> {
+        self.make_room();
+        // The numbers of the last search also hold for those series of the earlier ones that still exist.
+        let Some(UnreadPages { pages, mut wanted }) = unread.pop() else { return Ok(()) };
+        let mut selections: Vec<_> = unread.into_iter().map(|it| it.pages).chain([pages]).collect();
+        while visit_first_page(&mut selections, &mut |state, found, pairs| {
+            self.add_unless_hidden(state, found.series, pairs, &mut wanted)
+        })? {
+            self.make_room();
+        }
+        Ok(())
+    }
+
+    /// Adds the texts of a series in range, unless it is hidden or another tenant's. Tenants share pages.
+    fn add_unless_hidden(
         &mut self,
-        head: &Head,
-        refs: &[u32],
-        evicted: EvictedSelection<'_>,
+        state: &State,
+        series: u32,
+        pairs: &[u32],
         wanted: &mut HeadTexts,
     ) -> Result<(), OpError> {
-        if refs.is_empty() && evicted.is_empty() {
+        if state.index.tenant_of(pairs) != Some(wanted.tenant) || self.hidden.contains(series) {
             return Ok(());
         }
-        if self.looks_left.is_some() {
-            return Err(needs_thread());
-        }
-        // These series have all existed since the search, so equal numbers still mean equal pairs and names.
-        visit_found(head, refs, evicted, &mut |state, series, pairs| {
-            if head.state_id() != wanted.state_id {
-                return Err(has_moved());
-            }
-            // Tenants share pages.
-            if state.index.tenant_of(pairs) != Some(wanted.tenant) || self.hidden.contains(series) {
-                return Ok(());
-            }
-            self.add_series(&state.index, pairs, || true, wanted)
-        })
+        self.add_series(&state.index, pairs, || true, wanted)
     }
 
     /// Counts work, and fails if it is too much for a list at once.
@@ -307,54 +340,29 @@ impl<'a> Texts<'a> {
 
     fn insert(&mut self, text: &str) -> Result<(), OpError> {
         self.look(INSERT_LOOKS)?;
-        // The set has room for up to twice its entries.
-        let bytes = |text: &str| text.len() + 2 * size_of::<String>();
-        let limit = self.request.limit;
-        if limit > 0 && self.found.len() >= limit.saturating_mul(2).max(GATHERED_MIN) {
-            let first = self.take_sorted();
-            self.bytes = first.iter().map(|text| bytes(text)).sum();
-            self.found.extend(first);
-        }
-        self.bytes += bytes(text);
+        self.bytes += text_bytes(text);
         self.charge.as_mut().map_or(Ok(()), |charge| charge(self.bytes))?;
         self.found.insert(text.to_owned());
         Ok(())
     }
 
-    /// Adds a text if a series with one of `pairs` is in range, or notes the pages that have to be read to find out.
-    fn add_if_in_range(
-        &mut self,
-        state: &State,
-        text: &str,
-        pairs: &[PairId],
-    ) -> Result<(), OpError> {
-        self.look(1)?;
-        if self.found.contains(text) {
-            return Ok(());
+    /// Drops the texts beyond the limit, and lets a large set grow. Both take too long to do them under the head's lock.
+    fn make_room(&mut self) {
+        let limit = self.request.limit;
+        if limit > 0 && self.found.len() >= limit.saturating_mul(2).max(GATHERED_MIN) {
+            let first = self.take_sorted();
+            self.bytes = first.iter().map(|text| text_bytes(text)).sum();
+            self.found.extend(first);
         }
-        let range = self.range;
-        for postings in pairs.iter().map(|pair| state.index.postings(*pair)) {
-            self.look(1)?;
-            // The newest series first: the others may have ended long ago.
-            for series in postings.last().into_iter().chain(postings.iter()) {
-                if has_samples(state, series, range) && !self.hidden.contains(series) {
-                    return self.insert(text);
-                }
-                self.look(1)?;
-            }
+        if self.found.len() >= SERIES_UNDER_LOCK {
+            self.found.reserve(2 * SERIES_UNDER_LOCK);
         }
-        let evicted = pairs.iter().filter(|_| state.evicted.may_overlap(range));
-        let evicted = evicted.flat_map(|pair| state.index.evicted_pages(*pair).iter());
-        let evicted = evicted.filter_map(|number| state.evicted.page(number));
-        for page in evicted.clone() {
-            self.look(1)?;
-            if page.is_all_in(range) && !self.hidden.is_in_page(page.number()) {
-                return self.insert(text);
-            }
-        }
-        self.unread.extend(evicted.filter(|it| it.overlaps(range)).map(|it| it.number()));
-        Ok(())
     }
+}
+
+/// The set has room for up to twice its entries.
+const fn text_bytes(text: &str) -> usize {
+    text.len() + 2 * size_of::<String>()
 }
 
 fn has_samples(state: &State, series: u32, range: TimeRange) -> bool {
@@ -368,91 +376,4 @@ fn needs_thread() -> OpError {
 }
 
 #[cfg(test)]
-mod tests {
-    use model::{Matcher, TenantId};
-
-    use super::*;
-    use crate::testing::{BASE_MS, TestHead, labels, load, loaded_heads};
-
-    fn everything() -> SeriesRequest {
-        let (tenant, range) = (TenantId::anonymous(), TimeRange::ALL);
-        SeriesRequest { tenant, matcher_sets: vec![], range, limit: 0 }
-    }
-
-    #[test]
-    fn label_values_are_charged_as_they_are_gathered() {
-        let too_large = || OpError::new(FailureKind::Execution, "err-varve-query-memory", "");
-        let mut charge = |bytes| if bytes > 100 { Err(too_large()) } else { Ok(()) };
-        let listed = charged_label_values(&loaded_heads(1), "instance", &everything(), &mut charge);
-        assert_eq!(listed.unwrap_err().failure.id, "err-varve-query-memory");
-    }
-
-    #[test]
-    fn texts_beyond_the_limit_are_dropped_early() {
-        let request = SeriesRequest { limit: 2, ..everything() };
-        let mut texts = Texts::new(&request, None);
-        (0..2 * GATHERED_MIN).try_for_each(|i| texts.insert(&format!("{i:05}"))).unwrap();
-        assert!(texts.found.len() <= GATHERED_MIN);
-        assert_eq!(texts.take_sorted(), ["00000", "00001"]);
-    }
-
-    #[test]
-    fn more_series_than_one_lock_covers_are_all_listed() {
-        let (mut rig, series) = (TestHead::new(), SERIES_UNDER_LOCK + 10);
-        rig.write(&(0..series).map(|i| (load(0, i), BASE_MS, 0)).collect::<Vec<_>>());
-        let matcher_sets = vec![vec![Matcher::equal("__name__", "load")]];
-        let request = SeriesRequest { matcher_sets, ..everything() };
-        assert_eq!(label_values(&[rig.head], "id", &request).unwrap().len(), series);
-    }
-
-    #[test]
-    fn a_long_list_is_not_begun_at_once() {
-        let mut rig = TestHead::new();
-        rig.write(&(0..1_500).map(|i| (load(0, i), BASE_MS, 0)).collect::<Vec<_>>());
-        let request = everything();
-        for (label, expected) in [("id", 0), ("instance", 3)] {
-            let looks_left = Some(LOOKS_AT_ONCE_MAX);
-            let mut texts = Texts { looks_left, ..Texts::new(&request, Some(label)) };
-            assert_eq!(texts.add_head(&rig.head).is_ok(), expected > 0, "{label}");
-            assert_eq!(texts.found.len(), expected, "{label}");
-        }
-    }
-
-    #[test]
-    fn later_heads_are_searched_only_for_missing_values() {
-        let head = |partition, instances: &[&str]| {
-            let sample = |i: usize| {
-                let (id, instance) = (format!("{partition}-{i}"), instances[i % instances.len()]);
-                let name = if instance == "other" { "up" } else { "load" };
-                (labels(&[("__name__", name), ("id", &id), ("instance", instance)]), BASE_MS, 0)
-            };
-            let mut rig = TestHead::new();
-            rig.write(&(0..60).map(sample).collect::<Vec<_>>());
-            rig.head
-        };
-        let heads = [head(0, &["a", "b"]), head(1, &["a", "b", "c", "other"]), head(2, &["b"])];
-        let matcher_sets = vec![vec![Matcher::equal("__name__", "load")]];
-        let request = SeriesRequest { matcher_sets, ..everything() };
-        assert_eq!(label_values(&heads, "instance", &request).unwrap(), ["a", "b", "c"]);
-
-        let mut texts = Texts::new(&request, Some("instance"));
-        texts.add_head(&heads[0]).unwrap();
-        let state = heads[1].read();
-        let tenant = state.index.find_tenant(request.tenant.as_str()).unwrap();
-        let (name, mut searches) =
-            (state.index.find_name(tenant, "instance"), searches(&state, &request));
-        texts.hint_missing(&state.index, name, &mut searches).unwrap();
-        assert_eq!(matching_refs(&state, &searches).len(), 15);
-    }
-
-    #[test]
-    fn a_series_out_of_range_neither_adds_nor_hides_a_value() {
-        let (mut rig, later_ms) = (TestHead::new(), BASE_MS + 60_000);
-        // The first and the last one have the same instance.
-        rig.write(&[(load(0, 0), BASE_MS, 0), (load(0, 1), BASE_MS, 0), (load(0, 3), later_ms, 0)]);
-        let matcher_sets = vec![vec![Matcher::equal("__name__", "load")]];
-        let range = TimeRange::new(later_ms, later_ms);
-        let request = SeriesRequest { matcher_sets, range, ..everything() };
-        assert_eq!(label_values(&[rig.head], "instance", &request).unwrap(), ["host-0"]);
-    }
-}
+mod tests;

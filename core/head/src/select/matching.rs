@@ -7,14 +7,21 @@
 //! A matcher such as `image!=""` has to inspect all values of its label to find its pairs. If there are far fewer
 //! candidates than values, it is *deferred* instead: it is tested on the value of each candidate.
 
-use std::hash::{Hash, Hasher};
+mod filter;
+mod matches;
 
-use model::prefetch::PREFETCHED_SERIES;
 use model::{Matcher, TenantId};
 
 use crate::dirty_pages::PAGE_LEN;
-use crate::index::{Index, NameId, PairId};
+use crate::index::{Index, NameId, PairId, TenantNumber};
+use crate::select::steps::{
+    Outdated, PairWalk, REPORTED_ITEMS, SERIES_UNDER_LOCK, SteppedRead, continuous,
+};
 use crate::state::State;
+use filter::{DeferredMatchers, PairSet, retain_by_pairs};
+
+pub(crate) use filter::PairFilter;
+pub(crate) use matches::{COPIED_PER_LOOK, MatchStep, retain_possible};
 
 /// How many refs of a postings list are walked while the pairs of one series are looked at: these are mostly not in the
 /// processor's cache.
@@ -26,30 +33,23 @@ pub(super) const VALUES_PER_CANDIDATE: u64 = 2;
 /// What one matcher says about a series, by its pairs.
 #[derive(Debug)]
 enum PairCondition {
-    /// One of these pairs must be there; `series` in memory have one. A hint only saves work, and is not part of filters.
-    Needs { pairs: Vec<PairId>, series: u64, is_hint: bool },
+    /// One of these pairs must be there. They list this many `series` in memory, and evicted pages so many times. A hint only
+    /// saves work, and is not part of filters.
+    Needs { pairs: Vec<PairId>, series: u64, listings: u64, is_hint: bool },
     /// None of these pairs may be there.
     Forbids { pairs: Vec<PairId> },
 }
 
-/// A set of pairs that is quick to ask.
-#[derive(Debug, Hash)]
-enum PairSet {
-    One(u32),
-    Many(Vec<u64>),
+/// What a search does about matchers that have to inspect many label values.
+#[derive(Debug, Clone, Copy)]
+enum ManyValues {
+    /// It defers those that have far more values than there are candidates.
+    Inspect,
+    /// It also defers those that would take more than one step.
+    Defer,
+    /// It gives up if there are more than this many in all.
+    Refuse(u64),
 }
-
-/// Conditions in the form in which they are tested on one series after the other.
-#[derive(Debug)]
-pub(crate) struct PairFilter {
-    /// Pairs, and whether one of them is wanted.
-    sets: Vec<(PairSet, bool)>,
-    deferred: DeferredMatchers,
-}
-
-/// Matchers that are tested on the values of candidates, each with its label.
-#[derive(Debug, Default, Clone)]
-struct DeferredMatchers(Vec<(NameId, Matcher)>);
 
 /// The matchers of one selection, looked up in the index. The default finds nothing.
 #[derive(Debug, Default)]
@@ -59,20 +59,40 @@ pub(crate) struct Search {
     /// The fewest series first, and behind them what gives no candidates.
     conditions: Vec<PairCondition>,
     deferred: DeferredMatchers,
-    /// At most so many series satisfy the conditions, including evicted ones.
+    /// At most this many series satisfy the conditions, including evicted ones.
     candidates: u64,
     /// Label values that were inspected for the conditions.
     inspected: u64,
 }
 
-/// Refs of the tenant's series in memory that satisfy all matchers, ascending.
+/// Refs of the tenant's series in memory that satisfy all matchers, ascending. All of it is done under the caller's lock.
 pub(crate) fn find(state: &State, tenant: &TenantId, matchers: &[Matcher]) -> Vec<u32> {
     Search::new(state, tenant, matchers).find(state)
 }
 
 impl Search {
+    /// Looks the matchers up under the caller's lock.
     pub(crate) fn new(state: &State, tenant: &TenantId, matchers: &[Matcher]) -> Self {
-        Self::within(state, tenant, matchers, u64::MAX).expect("there is no limit")
+        continuous(Self::in_steps(&mut SteppedRead::of_locked(state), tenant, matchers))
+    }
+
+    /// Looks the matchers up, and makes the current state the instant of `read`.
+    ///
+    /// # Errors
+    /// When the read has to start again.
+    pub(crate) fn in_steps(
+        read: &mut SteppedRead<'_>,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+    ) -> Result<Self, Outdated> {
+        read.begin_instant();
+        Ok(Self::with(read, tenant, matchers, ManyValues::Inspect)?.unwrap_or_default())
+    }
+
+    /// As [`Search::new`], for a caller that tests only some candidates. It inspects few label values.
+    pub(crate) fn lazy(state: &State, tenant: &TenantId, matchers: &[Matcher]) -> Self {
+        let mut read = SteppedRead::of_locked(state);
+        continuous(Self::with(&mut read, tenant, matchers, ManyValues::Defer)).unwrap_or_default()
     }
 
     /// As [`Search::new`], if [`Search::checks`] are at most `checks_max`, and none of them may be slow.
@@ -85,20 +105,22 @@ impl Search {
         if matchers.iter().any(Matcher::may_be_slow) {
             return None;
         }
-        Self::within(state, tenant, matchers, checks_max).filter(|it| it.checks() <= checks_max)
+        let mut read = SteppedRead::of_locked(state);
+        let search = Self::with(&mut read, tenant, matchers, ManyValues::Refuse(checks_max));
+        continuous(search).filter(|it| it.checks() <= checks_max)
     }
 
-    /// `None` if more than `values_max` label values would have to be inspected.
-    fn within(
-        state: &State,
+    /// `None` only with [`ManyValues::Refuse`].
+    fn with(
+        read: &mut SteppedRead<'_>,
         tenant: &TenantId,
         matchers: &[Matcher],
-        values_max: u64,
-    ) -> Option<Self> {
-        let index = &state.index;
+        many_values: ManyValues,
+    ) -> Result<Option<Self>, Outdated> {
+        let index = &read.state().index;
         let tenant = index.find_tenant(tenant.as_str());
         let Some((tenant, root)) = tenant.and_then(|it| Some((it, index.root(it)?))) else {
-            return Some(Self::default());
+            return Ok(Some(Self::default()));
         };
         let mut named = Vec::with_capacity(matchers.len());
         for matcher in matchers {
@@ -109,53 +131,77 @@ impl Search {
                 Some(name) => named.push((values_to_inspect(index, name, matcher), name, matcher)),
                 // The result is the same for every series.
                 None if matches_absent => {}
-                None => return Some(Self::default()),
+                None => return Ok(Some(Self::default())),
             }
         }
         named.sort_by_key(|(values, ..)| *values);
-        let candidates = candidates(index, &[root]);
+        let candidates =
+            candidates(index.postings(root).len().into(), index.evicted_pages(root).len().into());
         let mut search = Self { root: Some(root), candidates, ..Self::default() };
         for (values, name, matcher) in named {
-            if values / VALUES_PER_CANDIDATE > search.candidates {
+            let inspected = search.inspected + values;
+            let is_too_long =
+                matches!(many_values, ManyValues::Defer) && inspected > SERIES_UNDER_LOCK as u64;
+            if is_too_long || values / VALUES_PER_CANDIDATE > search.candidates {
                 search.deferred.0.push((name, matcher.clone()));
                 continue;
             }
-            search.inspected += values;
-            if search.inspected > values_max {
-                return None;
+            if matches!(many_values, ManyValues::Refuse(values_max) if inspected > values_max) {
+                return Ok(None);
             }
+            search.inspected = inspected;
             // A series without the label has no pair of that name. So only those pairs matter that change the answer.
             let matches_absent = matcher.matches_empty();
-            let pairs = pairs_where(index, name, matcher, !matches_absent);
+            let pairs = pairs_where(read, tenant, name, matcher, !matches_absent)?;
             match (pairs.is_empty(), matches_absent) {
                 (true, true) => {}
-                (true, false) => {
-                    return Some(Self { inspected: search.inspected, ..Self::default() });
-                }
+                (true, false) => return Ok(Some(Self { inspected, ..Self::default() })),
                 (false, true) => search.conditions.push(PairCondition::Forbids { pairs }),
-                (false, false) => search.need(index, pairs, false),
+                (false, false) => search.need(read, pairs, false)?,
             }
         }
-        Some(search)
+        Ok(Some(search))
     }
 
     /// Allows the search to omit series that have none of `pairs`, which are of one name.
-    pub(crate) fn hint(&mut self, index: &Index, pairs: Vec<PairId>) {
-        self.need(index, pairs, true);
+    ///
+    /// # Errors
+    /// When the read has to start again.
+    pub(crate) fn hint(
+        &mut self,
+        read: &mut SteppedRead<'_>,
+        pairs: Vec<PairId>,
+    ) -> Result<(), Outdated> {
+        self.need(read, pairs, true)
     }
 
-    fn need(&mut self, index: &Index, pairs: Vec<PairId>, is_hint: bool) {
-        let series = pairs.iter().map(|pair| u64::from(index.postings(*pair).len())).sum::<u64>();
-        self.candidates = self.candidates.min(candidates(index, &pairs));
+    fn need(
+        &mut self,
+        read: &mut SteppedRead<'_>,
+        pairs: Vec<PairId>,
+        is_hint: bool,
+    ) -> Result<(), Outdated> {
+        let mut series = 0;
+        let mut listings = 0;
+        for part in pairs.chunks(REPORTED_ITEMS) {
+            let index = &read.state().index;
+            for pair in part {
+                series += u64::from(index.postings(*pair).len());
+                listings += u64::from(index.evicted_pages(*pair).len());
+            }
+            read.report(part.len())?;
+        }
+        self.candidates = self.candidates.min(candidates(series, listings));
         let has_fewer = |it: &PairCondition| match it {
             PairCondition::Needs { series: other, .. } => *other <= series,
             PairCondition::Forbids { .. } => false,
         };
         let at = self.conditions.partition_point(has_fewer);
-        self.conditions.insert(at, PairCondition::Needs { pairs, series, is_hint });
+        self.conditions.insert(at, PairCondition::Needs { pairs, series, listings, is_hint });
+        Ok(())
     }
 
-    /// At most so many series are found, including evicted ones.
+    /// At most this many series are found, including evicted ones.
     pub(crate) const fn candidates(&self) -> u64 {
         self.candidates
     }
@@ -177,34 +223,24 @@ impl Search {
             [PairCondition::Needs { pairs, .. }, rest @ ..] => (union(state, pairs), rest),
             all => (union(state, &[root]), all),
         };
-        // A condition that all of the tenant's series satisfy, such as the name of the only cluster, needs no test.
         let all = u64::from(state.index.postings(root).len());
-        let excludes_any = |it: &&PairCondition| match it {
-            PairCondition::Needs { series, .. } => *series < all,
-            PairCondition::Forbids { .. } => true,
-        };
-        let rest = narrow(state, &mut refs, rest).iter().filter(excludes_any);
+        let rest = narrow(state, &mut refs, rest).iter().filter(|it| it.excludes_any(all));
         if !refs.is_empty() && (rest.clone().next().is_some() || !self.deferred.0.is_empty()) {
             let filter = PairFilter::new(rest, DeferredMatchers::default());
-            let matches = |series: &u32| {
-                let pairs = state.pages.pairs(*series);
+            refs = retain_by_pairs(state, &refs, |pairs| {
                 filter.may_match(pairs) && self.deferred.matches(&state.index, pairs)
-            };
-            let mut kept = Vec::with_capacity(refs.len());
-            for part in refs.chunks(PREFETCHED_SERIES) {
-                state.pages.prefetch_pairs(part.iter().copied());
-                kept.extend(part.iter().copied().filter(matches));
-            }
-            refs = kept;
+            });
         }
         state.retain_own(&mut refs);
         refs
     }
 
-    /// Whether any evicted series may be found. Takes no longer than looking the matchers up did.
+    /// Whether any evicted series may be found.
     pub(crate) fn may_find_evicted(&self, state: &State) -> bool {
-        let is_listed = |pair: &PairId| !state.index.evicted_pages(*pair).is_empty();
-        self.needed().is_some_and(|mut needed| needed.all(|pairs| pairs.iter().any(is_listed)))
+        let is_unlisted =
+            |it: &PairCondition| matches!(it, PairCondition::Needs { listings: 0, .. });
+        self.root.is_some_and(|root| !state.index.evicted_pages(root).is_empty())
+            && !self.conditions.iter().any(is_unlisted)
     }
 
     /// The evicted pages that have all pairs that are needed, though perhaps not in one series. Ascending.
@@ -234,10 +270,13 @@ impl Search {
 
     /// What tells of any series whether it is found, be it another tenant's; `None` if none is.
     pub(crate) fn filter(&self) -> Option<PairFilter> {
-        let root = self.root?;
+        self.root.map(|root| self.filter_with(root))
+    }
+
+    fn filter_with(&self, root: PairId) -> PairFilter {
         let mut filter = PairFilter::new(self.conditions.iter(), self.deferred.clone());
         filter.sets.push((PairSet::One(root.0), true));
-        Some(filter)
+        filter
     }
 
     /// The sets of pairs of each of which a series needs one, with the root; `None` if no series will do.
@@ -263,13 +302,9 @@ pub(super) fn values_to_inspect(index: &Index, name: NameId, matcher: &Matcher) 
     values as u64
 }
 
-/// At most so many series have one of `pairs`, including evicted ones.
-fn candidates(index: &Index, pairs: &[PairId]) -> u64 {
-    let of_pair = |pair: &PairId| {
-        let pages = u64::from(index.evicted_pages(*pair).len());
-        u64::from(index.postings(*pair).len()) + pages * u64::from(PAGE_LEN)
-    };
-    pairs.iter().map(of_pair).sum()
+/// The most series in this many `pages` that are evicted, and `series` in memory.
+const fn candidates(series: u64, pages: u64) -> u64 {
+    series + pages * PAGE_LEN as u64
 }
 
 /// Keeps those of the ascending `pages` that are listed under one of `pairs`.
@@ -293,22 +328,32 @@ fn retain_listed(index: &Index, pairs: &[PairId], pages: &mut Vec<u32>) {
     pages.retain(|_| is_listed.next() == Some(true));
 }
 
-/// The pairs of a name whose values satisfy `matcher`; if not `satisfy`, those whose values do not.
-fn pairs_where(index: &Index, name: NameId, matcher: &Matcher, satisfy: bool) -> Vec<PairId> {
-    let all = index.pairs_of(name).iter().copied();
+/// The pairs of a name whose values satisfy `matcher`; if not `satisfy`, those whose values do not. After a release of the
+/// lock, some may be there twice.
+fn pairs_where(
+    read: &mut SteppedRead<'_>,
+    tenant: TenantNumber,
+    name: NameId,
+    matcher: &Matcher,
+    satisfy: bool,
+) -> Result<Vec<PairId>, Outdated> {
+    let walk = PairWalk::new(tenant, matcher.name());
     if matcher.matches_nonempty() == Some(satisfy) {
-        return all.collect();
+        return walk.filter(read, |_, _| true);
     }
     let Some(listed) = matcher.listed() else {
-        return all.filter(|pair| matcher.matches(index.value(*pair)) == satisfy).collect();
+        return walk.filter(read, |index, pair| matcher.matches(index.value(pair)) == satisfy);
     };
-    let found = listed.iter().filter_map(|value| index.find_pair(name, value));
-    let found: Vec<PairId> = found.collect();
+    let mut found = Vec::new();
+    for values in listed.chunks(REPORTED_ITEMS) {
+        found.extend(values.iter().filter_map(|value| read.state().index.find_pair(name, value)));
+        read.report(values.len())?;
+    }
     if matcher.is_positive() == satisfy {
-        return found;
+        return Ok(found);
     }
     let found = PairSet::new(&found);
-    all.filter(|pair| !found.has(pair.0)).collect()
+    walk.filter(read, |_, pair| !found.has(pair.0))
 }
 
 /// Refs that have one of `pairs`, ascending. The pairs are of one name, so no ref comes twice.
@@ -331,91 +376,32 @@ fn narrow<'a>(
     conditions: &'a [PairCondition],
 ) -> &'a [PairCondition] {
     let mut rest = conditions;
-    while let [PairCondition::Needs { pairs, series, .. }, others @ ..] = rest
-        && let [pair] = pairs.as_slice()
-        && *series <= refs.len() as u64 * WALKED_PER_LOOK
+    while let [condition, others @ ..] = rest
+        && let Some(pair) = condition.short_list(refs.len())
     {
-        state.index.postings(*pair).intersect(refs);
+        state.index.postings(pair).intersect(refs);
         rest = others;
     }
     rest
 }
 
-impl PairFilter {
-    fn new<'a>(
-        conditions: impl Iterator<Item = &'a PairCondition>,
-        deferred: DeferredMatchers,
-    ) -> Self {
-        let sets = conditions.filter_map(|condition| match condition {
-            PairCondition::Needs { is_hint: true, .. } => None,
-            PairCondition::Needs { pairs, .. } => Some((PairSet::new(pairs), true)),
-            PairCondition::Forbids { pairs } => Some((PairSet::new(pairs), false)),
-        });
-        Self { sets: sets.collect(), deferred }
-    }
-
-    /// Whether a series with these pairs satisfies all but the deferred matchers. Needs no lock.
-    #[inline]
-    pub(crate) fn may_match(&self, pairs: &[u32]) -> bool {
-        self.sets.iter().all(|(set, wanted)| set.has_any(pairs) == *wanted)
-    }
-
-    /// Whether [`PairFilter::may_match`] is all there is to test.
-    pub(crate) const fn is_exact(&self) -> bool {
-        self.deferred.0.is_empty()
-    }
-
-    /// Whether a series that has existed since the search was made is found.
-    pub(crate) fn matches(&self, index: &Index, pairs: &[u32]) -> bool {
-        self.may_match(pairs) && self.deferred.matches(index, pairs)
-    }
-}
-
-/// Covers what [`PairFilter::may_match`] depends on.
-impl Hash for PairFilter {
-    fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.sets.hash(hasher);
-    }
-}
-
-impl DeferredMatchers {
-    #[inline]
-    fn matches(&self, index: &Index, pairs: &[u32]) -> bool {
-        self.0.iter().all(|(name, matcher)| {
-            let pair = pairs.iter().map(|pair| PairId(*pair)).find(|it| index.name(*it) == *name);
-            matcher.matches(pair.map_or("", |pair| index.value(pair)))
-        })
-    }
-}
-
-impl PairSet {
-    fn new(pairs: &[PairId]) -> Self {
-        if let [one] = pairs {
-            return Self::One(one.0);
-        }
-        let last = pairs.iter().map(|pair| pair.0 as usize).max().unwrap_or_default();
-        let mut words = vec![0; last / 64 + 1];
-        for pair in pairs {
-            words[(pair.0 / 64) as usize] |= 1 << (pair.0 % 64);
-        }
-        Self::Many(words)
-    }
-
-    #[inline]
-    fn has_any(&self, pairs: &[u32]) -> bool {
+impl PairCondition {
+    /// Whether it excludes any of the tenant's series in memory, of which there are `all`. The name of the only cluster does
+    /// not, and needs no test.
+    const fn excludes_any(&self, all: u64) -> bool {
         match self {
-            Self::One(one) => pairs.contains(one),
-            Self::Many(_) => pairs.iter().any(|pair| self.has(*pair)),
+            Self::Needs { series, .. } => *series < all,
+            Self::Forbids { .. } => true,
         }
     }
 
-    #[inline]
-    fn has(&self, pair: u32) -> bool {
+    /// The condition's only pair, if walking the postings is quicker than looking at this many `candidates`.
+    fn short_list(&self, candidates: usize) -> Option<PairId> {
         match self {
-            Self::One(one) => *one == pair,
-            Self::Many(words) => {
-                words.get((pair / 64) as usize).is_some_and(|word| word >> (pair % 64) & 1 == 1)
+            Self::Needs { pairs, series, .. } if pairs.len() == 1 => {
+                (*series <= candidates as u64 * WALKED_PER_LOOK).then_some(pairs[0])
             }
+            _ => None,
         }
     }
 }

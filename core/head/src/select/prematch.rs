@@ -1,17 +1,18 @@
 //! Tests slow regular expressions before a search takes the head's lock, because writes wait for that lock.
 //!
-//! The label values are copied under the lock, and tested without it. The search then looks the results up, and tests only
+//! The label values are copied under the lock, in steps, and tested without it. The search then looks the results up, and tests only
 //! the values that have appeared in between, so it still sees one instant of the partition.
 
 use std::borrow::Cow;
 
 use model::series::SeriesRequest;
 use model::{Matcher, TenantId, TimeRange};
+use promql::source::Selection;
 
 use crate::head::Head;
-use crate::index::PairId;
+use crate::index::{Index, PairId};
 use crate::select::matching::{Search, VALUES_PER_CANDIDATE, values_to_inspect};
-use crate::state::State;
+use crate::select::steps::{Outdated, PairWalk, SERIES_UNDER_LOCK, SteppedRead};
 
 /// A small automaton is quick enough for values of this total length, whatever its expression.
 const LOCKED_BYTES_MAX: usize = 4 << 10;
@@ -25,9 +26,9 @@ pub(super) fn prematch<'a>(
 ) -> Cow<'a, [Matcher]> {
     let mut prematched = Cow::Borrowed(matchers);
     for (position, matcher) in matchers.iter().enumerate().filter(|(_, it)| it.may_be_slow()) {
-        let Some(values) = values_to_test(&head.read(), tenant, matchers, matcher, range) else {
-            continue;
-        };
+        let selection = Selection { tenant, matchers, range };
+        let values = head.read_in_steps(|read| values_to_test(head, read, &selection, matcher));
+        let Some(values) = values else { continue };
         let values = values.split(|byte| *byte == SEPARATOR).flat_map(str::from_utf8);
         prematched.to_mut()[position] = matcher.with_results_for(values);
     }
@@ -51,41 +52,58 @@ pub(super) fn prematch_request<'a>(
 /// Follows each copied value. UTF-8 never has this byte.
 const SEPARATOR: u8 = 0xFF;
 
-/// The values on which a search for `matchers` may test `slow`; `None` if testing them takes no time.
+/// Bytes for which the copy has room before each step.
+const STEP_BYTES: usize = 64 * SERIES_UNDER_LOCK;
+
+/// The values on which a search for the selection may test `slow`; `None` if testing them takes no time.
 fn values_to_test(
-    state: &State,
-    tenant: &TenantId,
-    matchers: &[Matcher],
+    head: &Head,
+    read: &mut SteppedRead<'_>,
+    &Selection { tenant, matchers, range }: &Selection<'_>,
     slow: &Matcher,
-    range: TimeRange,
-) -> Option<Vec<u8>> {
-    let index = &state.index;
-    let number = index.find_tenant(tenant.as_str())?;
-    let name = index.find_name(number, slow.name())?;
+) -> Result<Option<Vec<u8>>, Outdated> {
+    let index = &read.state().index;
+    let number =
+        index.find_tenant(tenant.as_str()).filter(|_| !read.state().held(range).is_empty());
+    let Some((number, name)) = number.and_then(|it| Some((it, index.find_name(it, slow.name())?)))
+    else {
+        return Ok(None);
+    };
     let count = values_to_inspect(index, name, slow);
-    if state.held(range).is_empty() {
-        return None;
-    }
     // The search applies these first. If they leave few series, it tests only the values of those.
     let is_earlier = |other: &&Matcher| {
         let name = index.find_name(number, other.name());
         !other.may_be_slow() && name.is_none_or(|it| values_to_inspect(index, it, other) < count)
     };
     let earlier: Vec<Matcher> = matchers.iter().filter(is_earlier).cloned().collect();
-    let search = Search::new(state, tenant, &earlier);
-    let has_evicted = || state.evicted.may_overlap(range) && search.may_find_evicted(state);
-    let pairs = if count / VALUES_PER_CANDIDATE > search.candidates() && !has_evicted() {
-        let pairs = search.find(state).into_iter().flat_map(|series| state.pages.pairs(series));
-        pairs.map(|pair| PairId(*pair)).filter(|pair| index.name(*pair) == name).collect()
-    } else {
-        index.pairs_of(name).to_vec()
-    };
+    let search = Search::in_steps(read, tenant, &earlier)?;
+    let state = read.state();
+    let has_evicted = state.evicted.may_overlap(range) && search.may_find_evicted(state);
     let mut values = Vec::new();
+    if count / VALUES_PER_CANDIDATE > search.candidates() && !has_evicted {
+        let mut matches = search.matches(head, read, range)?;
+        while let Some(step) = matches.next(read, || values.reserve(STEP_BYTES))? {
+            let state = read.state();
+            let pairs = step.refs.iter().flat_map(|series| state.pages.pairs(*series));
+            let pairs = pairs.map(|pair| PairId(*pair)).filter(|it| state.index.name(*it) == name);
+            put_values(&state.index, pairs, &mut values);
+        }
+    } else {
+        read.end_instant();
+        let mut walk = PairWalk::new(number, slow.name());
+        while let Some(pairs) = walk.next(&read.state().index) {
+            put_values(&read.state().index, pairs.iter().copied(), &mut values);
+            read.report_and(pairs.len(), || values.reserve(STEP_BYTES))?;
+        }
+    }
+    Ok((slow.is_expensive() || values.len() > LOCKED_BYTES_MAX).then_some(values))
+}
+
+fn put_values(index: &Index, pairs: impl Iterator<Item = PairId>, values: &mut Vec<u8>) {
     for pair in pairs {
         values.extend_from_slice(index.value(pair).as_bytes());
         values.push(SEPARATOR);
     }
-    (slow.is_expensive() || values.len() > LOCKED_BYTES_MAX).then_some(values)
 }
 
 #[cfg(test)]
@@ -113,7 +131,6 @@ mod tests {
     fn only_the_values_that_a_search_would_test_slowly_are_copied() {
         let mut rig = TestHead::new();
         write(&mut rig, 0..2_000);
-        let state = rig.head.read();
         let tenant = TenantId::anonymous();
         let host = || Matcher::equal("host", "7");
         for (matchers, expected, why) in [
@@ -123,7 +140,11 @@ mod tests {
             (vec![regex("id", ".*7.{2}"), host()], None, "the same with few candidates"),
             (vec![regex("host", ".*7.{2}")], None, "the same with few values"),
         ] {
-            let values = values_to_test(&state, &tenant, &matchers, &matchers[0], TimeRange::ALL);
+            let selection =
+                Selection { tenant: &tenant, matchers: &matchers, range: TimeRange::ALL };
+            let head = &rig.head;
+            let values =
+                head.read_in_steps(|read| values_to_test(head, read, &selection, &matchers[0]));
             let count = values.map(|it| it.split(|byte| *byte == SEPARATOR).count() - 1);
             assert_eq!(count, expected, "{why}");
         }

@@ -2,10 +2,12 @@
 //!
 //! A caller that keeps answers has the first steps from before ([`CachedSteps`]). How many of them still stand,
 //! which samples the others look at, and which state of the partition both are right for is decided
-//! under one lock, before the fragment runs. So the whole answer is of one instant.
+//! at one instant, before the fragment runs.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
+use std::ops::Range;
+use std::sync::Arc;
 
 use model::resume_point::{CachedSteps, PartitionVersion, ResumePoint};
 use model::{Day, TimeRange};
@@ -19,7 +21,8 @@ use crate::select::evicted::EvictedSelection;
 use crate::select::matching::Search;
 use crate::select::plan::ScanPlan;
 use crate::select::prematch::prematch;
-use crate::select::scan::{HeadScan, ScanCost};
+use crate::select::scan::{HeadScan, HeadSelection, ScanCost};
+use crate::select::steps::{Outdated, SteppedRead, continuous};
 use crate::state::State;
 
 /// The rest of a fragment with its selection, which is read once.
@@ -40,6 +43,10 @@ pub struct RemainingFragment<'a> {
     deletes_version: u64,
 }
 
+/// The series of a fragment in one range of refs. They can be read on another thread than the other ranges.
+#[derive(Debug)]
+pub struct RefRange<'a>(HeadScan<'a>);
+
 impl<'a> RemainingFragment<'a> {
     /// Selects what `fragment` needs of `head`, for a caller that has `known`; `None` stands for one that
     /// keeps nothing. [`RemainingFragment::read_evicted`] has to follow before the fragment runs.
@@ -47,18 +54,39 @@ impl<'a> RemainingFragment<'a> {
     pub fn new(head: &'a Head, fragment: &'a Fragment, known: Option<&[CachedSteps]>) -> Self {
         let matchers =
             prematch(head, &fragment.tenant, &fragment.selector.matchers, fragment.needs());
-        let state = head.read();
-        let search = || Search::new(&state, &fragment.tenant, &matchers);
-        Self::of_found(head, &state, fragment, known, search)
+        head.read_in_steps(|read| {
+            let search =
+                |read: &mut SteppedRead<'_>| Search::in_steps(read, &fragment.tenant, &matchers);
+            Self::of_found(head, read, fragment, known, search)
+        })
     }
 
-    /// As [`RemainingFragment::new`], of the series that `search` finds in `state`.
+    /// As [`RemainingFragment::new`], of the series that `search` finds. The current state of `read` is the instant.
     fn of_found(
         head: &'a Head,
+        read: &mut SteppedRead<'_>,
+        fragment: &'a Fragment,
+        known: Option<&[CachedSteps]>,
+        search: impl FnOnce(&mut SteppedRead<'_>) -> Result<Search, Outdated>,
+    ) -> Result<Self, Outdated> {
+        let state = read.state();
+        let mut remaining = Self::without_series(head, state, fragment, known);
+        let Some(rest) = remaining.fragment.as_deref() else { return Ok(remaining) };
+        let mut selection = HeadSelection::new(head, state, rest.needs(), ScanPlan::of(rest))
+            .hiding_deleted(state, &rest.tenant);
+        let evicted = selection.find(read, search, rest.page())?;
+        let scan = HeadScan::of(selection);
+        remaining.series = scan.series().len() + evicted.series_max();
+        remaining.evicted = Some(evicted).filter(|evicted| !evicted.is_empty());
+        remaining.scan = RefCell::new(Some(scan));
+        Ok(remaining)
+    }
+
+    fn without_series(
+        head: &Head,
         state: &State,
         fragment: &'a Fragment,
         known: Option<&[CachedSteps]>,
-        search: impl FnOnce() -> Search,
     ) -> Self {
         let skipped = known.map_or(0, |known| standing_steps(head, state, fragment, known));
         let fragment = match skipped {
@@ -66,19 +94,9 @@ impl<'a> RemainingFragment<'a> {
             _ if skipped == fragment.grid.steps => None,
             _ => Some(Cow::Owned(fragment.after(skipped))),
         };
-        let begun = fragment.as_ref().map(|rest| {
-            let (mut scan, evicted) =
-                head.begin_scan(state, search, rest.needs(), rest.page(), ScanPlan::of(rest));
-            scan.hide_deleted(state, &rest.tenant);
-            (scan, evicted)
-        });
-        let (scan, evicted) = begun.unzip();
-        let evicted = evicted.filter(|evicted| !evicted.is_empty());
         let version =
             PartitionVersion { incarnation: state.incarnation(), applied: state.counters.applied };
         let resume_point = known.map(|_| ResumePoint { version, skipped, refs: Vec::new() });
-        let series = scan.as_ref().map_or(0, HeadScan::series)
-            + evicted.as_ref().map_or(0, EvictedSelection::series_max);
         let since_ms = state.closed.complete_since_ms();
         let start_ms = match state.closed.left() > Day::NONE {
             true => since_ms.max(state.counters.dropped_before_ms),
@@ -86,12 +104,11 @@ impl<'a> RemainingFragment<'a> {
             false => since_ms,
         };
         let complete = TimeRange::new(start_ms, TimeRange::ALL.end_ms);
-        let scan = RefCell::new(scan);
         Self {
             fragment,
-            scan,
-            evicted,
-            series,
+            scan: RefCell::new(None),
+            evicted: None,
+            series: 0,
             cost: ScanCost::default(),
             resume_point,
             complete,
@@ -118,8 +135,13 @@ impl<'a> RemainingFragment<'a> {
             true => None,
             false => Some(quick_search(&state, fragment, checked_max)?),
         };
-        let mut remaining =
-            Self::of_found(head, &state, fragment, known, || search.unwrap_or_default());
+        let mut remaining = continuous(Self::of_found(
+            head,
+            &mut SteppedRead::of_locked(&state),
+            fragment,
+            known,
+            |_| Ok(search.unwrap_or_default()),
+        ));
         // Chunks are gathered under locks of their own.
         drop(state);
         if let Some(scan) = remaining.scan.get_mut() {
@@ -133,13 +155,34 @@ impl<'a> RemainingFragment<'a> {
     /// # Errors
     /// When they cannot be read, the query may not go on, or it has to begin anew because some are gone.
     pub fn read_evicted(&mut self, rt: &dyn OperatorRuntime) -> Result<(), OpError> {
-        let (Some(evicted), Some(scan)) = (self.evicted.take(), self.scan.get_mut()) else {
-            return Ok(());
-        };
-        let (page, bytes) = (self.fragment.as_deref().and_then(Fragment::page), scan.bytes());
-        scan.add_evicted(evicted, page, Some(rt))?;
-        self.series = scan.series();
-        rt.reserve(scan.bytes() - bytes)
+        let Some(evicted) = self.evicted.take() else { return Ok(()) };
+        let Some(scan) = self.scan.take() else { return Ok(()) };
+        let mut selection = scan.into_selection();
+        let before = selection.bytes();
+        selection.add_evicted(evicted, self.fragment().and_then(Fragment::page), Some(rt))?;
+        let added = selection.bytes() - before;
+        self.series = self.scan.get_mut().insert(HeadScan::of(selection)).series().len();
+        rt.reserve(added)
+    }
+
+    /// The places of the series in each range of `width` refs that has some. Follows [`RemainingFragment::read_evicted`].
+    #[must_use]
+    pub fn places_by_range(&self, width: u32) -> Vec<Range<usize>> {
+        self.scan.borrow().as_ref().map(|scan| scan.selection().ranges(width)).unwrap_or_default()
+    }
+
+    /// The first `series` of the selection, which stays undivided.
+    #[must_use]
+    pub fn first_series(&self, series: usize) -> Option<RefRange<'a>> {
+        let selection = Arc::clone(self.scan.borrow().as_ref()?.selection());
+        Some(RefRange(HeadScan::of_places(selection, 0..series.min(self.series))))
+    }
+
+    /// Divides the selection, which is then read through the returned ranges only.
+    pub fn divide(&self, places: Vec<Range<usize>>) -> Vec<RefRange<'a>> {
+        let Some(scan) = self.scan.take() else { return Vec::new() };
+        let range = |places| RefRange(HeadScan::of_places(Arc::clone(scan.selection()), places));
+        places.into_iter().map(range).collect()
     }
 
     /// What has to be run over this source, if anything.
@@ -151,7 +194,7 @@ impl<'a> RemainingFragment<'a> {
     /// About how much memory the list of series takes, in bytes.
     #[must_use]
     pub fn series_bytes(&mut self) -> usize {
-        self.scan.get_mut().as_ref().map_or(0, HeadScan::bytes)
+        self.scan.get_mut().as_ref().map_or(0, |scan| scan.selection().bytes())
     }
 
     /// Writes down the labels of all series, before the fragment runs over them.
@@ -162,10 +205,10 @@ impl<'a> RemainingFragment<'a> {
         self.scan.get_mut().as_ref().map_or(Ok(()), |scan| scan.write_roster(meter))
     }
 
-    /// Whether any series is selected.
+    /// How many series are selected. Until [`RemainingFragment::read_evicted`], this is an upper bound.
     #[must_use]
-    pub const fn has_series(&self) -> bool {
-        self.series > 0
+    pub const fn series(&self) -> usize {
+        self.series
     }
 
     /// About how many values there are to compute.
@@ -215,10 +258,36 @@ impl<'a> RemainingFragment<'a> {
     pub fn take_resume_point(&mut self) -> Option<ResumePoint> {
         let mut resume_point = self.resume_point.take()?;
         if self.fragment().is_some_and(|rest| rest.aggregate.is_none()) {
-            resume_point.refs =
-                self.scan.get_mut().as_ref().map(HeadScan::refs).unwrap_or_default();
+            resume_point.refs = self
+                .scan
+                .get_mut()
+                .as_ref()
+                .map(|scan| scan.selection().refs())
+                .unwrap_or_default();
         }
         Some(resume_point)
+    }
+}
+
+impl<'a> RefRange<'a> {
+    /// As [`RemainingFragment::write_roster`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn write_roster(&self, meter: &mut Meter<'_>) -> Result<(), OpError> {
+        self.0.write_roster(meter)
+    }
+
+    /// The number of series in the range whose newest sample is not known to be a float.
+    #[must_use]
+    pub fn histogram_series(&self) -> usize {
+        self.0.series().iter().filter(|found| !found.newest_is_float).count()
+    }
+
+    /// The scan over its series, which it numbers from 0.
+    #[must_use]
+    pub fn into_scan(self) -> Box<dyn SampleScan + Send + 'a> {
+        Box::new(self.0)
     }
 }
 

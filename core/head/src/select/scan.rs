@@ -5,47 +5,48 @@
 //! wherever they have moved meanwhile: open chunk, sealed and in memory, in the store, or in a block. Late
 //! samples are copied at the start, and chunks of late samples that were sealed afterwards are
 //! known by their log index. So a scan sees one instant, and holds the lock only to copy.
+//!
+//! Several scans may share a [selection](HeadSelection), each for a range of its refs.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use model::closed_days::ClosedDays;
 use model::prefetch::PREFETCHED_SERIES;
 use model::storage::ReadMode;
-use model::{FailureKind, Labels, SeriesRef, TimeRange, TimestampMs};
+use model::{FailureKind, Labels, TimeRange, TimestampMs};
 use promql::ast::Grouping;
 use promql::bind::GroupMap;
-use promql::fragment::SeriesPage;
 use promql::meter::Meter;
-use promql::op::{OpError, OperatorRuntime};
+use promql::op::OpError;
 use promql::roster::{Roster, SharedRoster, labels_bytes};
 use promql::source::{PooledBuffer, SampleBlock, SampleScan};
 use smallvec::SmallVec;
 
-use crate::blocks::{MetricHash, MetricHashes, RECENT_READS};
+use crate::blocks::{MetricHash, RECENT_READS};
 use crate::head::Head;
 use crate::histograms::HistogramSample;
 use crate::late_samples::LateSample;
 use crate::pages::Page;
 use crate::read_cache::{RowsVersion, UsageMark};
-use crate::sealed_chunks::{WINDOW_HOURS, window_hour};
+use crate::sealed_chunks::window_hour;
 use crate::select::chunks::undecodable;
-use crate::select::evicted::EvictedSelection;
+use crate::select::matching::MatchStep;
 use crate::select::plan::ScanPlan;
-use crate::select::scan_labels::ScanLabels;
 use crate::start_timestamps::StartRun;
 use crate::state::State;
 use batch::{Batch, aligned};
 use deleted::ScanDeletes;
-use late::late_of;
 
 mod batch;
 mod deleted;
 mod late;
+mod selection;
 
 pub(crate) use batch::ScanCost;
+pub(crate) use late::late_of;
+pub(crate) use selection::HeadSelection;
 
 /// Series whose chunks and blocks are gathered together, at most.
 const BATCH_SERIES: usize = 512;
@@ -56,8 +57,6 @@ const BATCH_SERIES_MIN: usize = 32;
 const BATCH_BLOCKS: usize = 2048;
 /// For how many metrics a batch grows.
 const BATCH_METRICS_MAX: usize = 16;
-/// Blocks beyond which a scan would only displace what smaller ones have in the caches.
-const CACHED_BLOCKS_MAX: usize = 16_384;
 /// Series that may be gathered for an answer at once.
 const AT_HAND_SERIES_MAX: usize = 32;
 /// The same for series times windows: a day of a dozen series.
@@ -67,25 +66,17 @@ const DECODED_SAMPLES: usize = 4096;
 /// How many floats one histogram or rollup stands for where a block's size is limited.
 const HISTOGRAM_FLOATS: usize = 16;
 
-/// A running scan over one head.
+/// A running scan over a selection, or over a part of it.
 #[derive(Debug)]
 pub(crate) struct HeadScan<'a> {
-    head: &'a Head,
-    /// Keeps the chunks of the snapshot on disk.
-    _running: Arc<()>,
-    snapshot: ScanSnapshot,
-    /// How many windows in its range had sealed samples at the start; at least 1.
-    windows: usize,
-    /// Whether it has more than [`CACHED_BLOCKS_MAX`]. Known once all series are.
-    is_large: OnceCell<bool>,
-    series: Vec<SelectedSeries>,
+    selection: Arc<HeadSelection<'a>>,
+    /// The places of its series in the selection.
+    places: Range<usize>,
     next: usize,
-    late: BTreeMap<u32, LateOfSeries>,
     /// Taken on first use: a worker starts the scans of all its heads before it runs one.
     batch: Option<PooledBuffer<Batch>>,
     /// Where the series begin whose chunks are gathered, and which of them are still to be decoded.
     gathered: (usize, Range<usize>),
-    labels: ScanLabels<'a>,
     roster: OnceCell<Result<SharedRoster, OpError>>,
 }
 
@@ -104,7 +95,7 @@ pub(crate) struct SelectedSeries {
 }
 
 /// What a series has beside its chunks, as it stood when the scan started.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct LateOfSeries {
     /// Late samples, ascending.
     pub(crate) floats: Vec<LateSample>,
@@ -170,18 +161,39 @@ impl SelectedSeries {
         range: TimeRange,
         left_before_ms: TimestampMs,
     ) -> Option<Self> {
+        Some(Self::note(series, page, at, left_before_ms)).filter(|noted| noted.overlaps(range))
+    }
+
+    /// The series at a place of its page.
+    #[inline]
+    pub(crate) fn note(series: u32, page: &Page, at: usize, left_before_ms: TimestampMs) -> Self {
         let open = page.open(at);
-        let (last_ms, last_bits) = (open.last_ms(), open.last_bits());
-        let (metric, first_hour) = (MetricHash::default(), page.series(at).first_hour());
-        let overlaps = last_ms >= range.start_ms && first_hour <= window_hour(range.end_ms);
-        let may_have_left = last_ms < left_before_ms && open.samples() == 0;
-        let newest_is_float = open.newest_is_float() && !may_have_left;
-        overlaps.then_some(Self { series, metric, first_hour, last_ms, last_bits, newest_is_float })
+        let may_have_left = open.last_ms() < left_before_ms && open.samples() == 0;
+        Self {
+            series,
+            metric: MetricHash::default(),
+            first_hour: page.series(at).first_hour(),
+            last_ms: open.last_ms(),
+            last_bits: open.last_bits(),
+            newest_is_float: open.newest_is_float() && !may_have_left,
+        }
+    }
+
+    /// Whether it may have samples in `range`, which is not empty.
+    #[inline]
+    pub(crate) fn overlaps(&self, range: TimeRange) -> bool {
+        self.last_ms >= range.start_ms && self.first_hour <= window_hour(range.end_ms)
+    }
+}
+
+impl LateOfSeries {
+    pub(crate) fn without_starts(self) -> Self {
+        Self { starts: Vec::new(), newest_start_ms: 0, ..self }
     }
 }
 
 impl<'a> HeadScan<'a> {
-    /// Starts a scan over `refs`, which `state` has just found.
+    /// Starts a scan over `refs`, which `state` has just found. Deletes hide nothing from it.
     pub(crate) fn new(
         head: &'a Head,
         state: &State,
@@ -189,117 +201,72 @@ impl<'a> HeadScan<'a> {
         range: TimeRange,
         plan: ScanPlan,
     ) -> Self {
-        let snapshot = ScanSnapshot::new(state, range, plan);
-        let mut series = Vec::<SelectedSeries>::with_capacity(refs.len().min(BATCH_SERIES));
-        series.extend(in_range(state, refs, snapshot.range));
-        let mut hashes = MetricHashes::default();
-        for found in series.iter_mut().filter(|found| !snapshot.is_answered(found)) {
-            let of_labels = || hashes.of(&state.index, state.pages.pairs(found.series));
-            found.metric = plan.metric.unwrap_or_else(of_labels);
-        }
-        let late = late_of(state, &series, plan.needs_starts);
-        let hours = state.sealed.windows().range(window_hour(snapshot.range.start_ms)..);
-        let last_hour = window_hour(snapshot.range.end_ms);
-        let windows = hours.take_while(|(hour, _)| **hour <= last_hour).count().max(1);
-        Self {
-            head,
-            _running: Arc::clone(&head.scans),
-            snapshot,
-            windows,
-            is_large: OnceCell::new(),
-            series,
-            next: 0,
-            late,
-            batch: None,
-            gathered: (0, 0..0),
-            labels: ScanLabels::new(head),
-            roster: OnceCell::new(),
-        }
+        let mut selection = HeadSelection::new(head, state, range, plan);
+        selection.add(state, &MatchStep::of(refs.to_vec()), None);
+        Self::of(selection)
     }
 
-    /// Adds the series that were evicted at the scan's instant, or those of them that are on `page`. Comes before anything is
-    /// asked of the scan, and after the lock is given up. `rt` is charged while they are read, and no longer.
-    ///
-    /// # Errors
-    /// When they cannot be read, the query may not go on, or it has to begin anew because some are gone.
-    pub(crate) fn add_evicted(
-        &mut self,
-        evicted: EvictedSelection<'_>,
-        page: Option<&SeriesPage>,
-        rt: Option<&dyn OperatorRuntime>,
-    ) -> Result<(), OpError> {
-        if evicted.is_empty() {
-            return Ok(());
-        }
-        let mut meter = rt.map(Meter::new);
-        let check = || rt.map_or(Ok(()), OperatorRuntime::check);
-        let is_whole = evicted.visit(&check, &mut |state, mut found, pairs| {
-            if page.is_some_and(|page| !page.contains(state.index.texts(pairs)))
-                || !self.snapshot.filter_evicted(state, &mut found, pairs)
-            {
-                return Ok(());
-            }
-            let of_labels = || MetricHashes::default().of(&state.index, pairs);
-            let metric = self.snapshot.plan.metric.unwrap_or_else(of_labels);
-            self.series.push(SelectedSeries { metric, ..found });
-            let bytes = size_of_val(&found) + self.labels.keep(found.series, pairs);
-            meter.as_mut().map_or(Ok(()), |meter| meter.charge(bytes))
-        });
-        meter.into_iter().for_each(Meter::release);
-        if !is_whole? {
-            return Err(has_moved());
-        }
-        // Two ascending runs, which this sort merges.
-        self.series.sort_by_key(|found| found.series);
-        Ok(())
+    /// Starts a scan over a whole selection.
+    pub(crate) fn of(selection: HeadSelection<'a>) -> Self {
+        let places = 0..selection.series.len();
+        Self::of_places(Arc::new(selection), places)
     }
 
-    /// About how many blocks the series have. With churn, each is in only some of the windows.
-    fn blocks(&self) -> usize {
-        let first_hour = window_hour(self.snapshot.range.start_ms);
-        let of_series = |found: &SelectedSeries| {
-            let last_hour = window_hour(self.snapshot.range_of(found).end_ms);
-            let hours = last_hour.abs_diff(found.first_hour.max(first_hour));
-            self.windows.min((hours / WINDOW_HOURS.unsigned_abs()) as usize + 1)
-        };
-        self.series.iter().map(of_series).sum()
+    /// Starts a scan over some series of a selection, which it numbers from 0.
+    pub(crate) const fn of_places(selection: Arc<HeadSelection<'a>>, places: Range<usize>) -> Self {
+        let next = places.start;
+        Self { selection, places, next, batch: None, gathered: (0, 0..0), roster: OnceCell::new() }
+    }
+
+    pub(crate) const fn selection(&self) -> &Arc<HeadSelection<'a>> {
+        &self.selection
+    }
+
+    /// Its series.
+    pub(crate) fn series(&self) -> &[SelectedSeries] {
+        &self.selection.series[self.places.clone()]
+    }
+
+    /// Takes the selection back from a scan that is its only one.
+    pub(crate) fn into_selection(self) -> HeadSelection<'a> {
+        Arc::into_inner(self.selection).expect("the selection has not been divided")
     }
 
     fn has_more(&self) -> bool {
-        self.next < self.series.len() || !self.gathered.1.is_empty()
-    }
-
-    /// How many series there are.
-    pub(crate) fn series(&self) -> usize {
-        self.series.len()
+        self.next < self.places.end || !self.gathered.1.is_empty()
     }
 
     /// What is left to do, if all samples are at hand: noted here already, or in a few chunks and blocks in memory, which
     /// are gathered now.
     pub(crate) fn gather_at_hand(&mut self) -> Option<ScanCost> {
-        let series = self.series.len();
-        let noted = self.series.iter().filter(|found| self.snapshot.is_answered(found)).count();
+        let series = self.places.len();
+        let noted =
+            self.series().iter().filter(|found| self.selection.snapshot.is_answered(found)).count();
         if noted == series {
             return Some(ScanCost { samples: noted, decoding_ns: 0 });
         }
-        let is_large = series > AT_HAND_SERIES_MAX || series * self.windows > AT_HAND_BLOCKS_MAX;
-        if noted > 0 || is_large || self.late.values().any(|late| !late.histograms.is_empty()) {
+        let is_large =
+            series > AT_HAND_SERIES_MAX || series * self.selection.windows > AT_HAND_BLOCKS_MAX;
+        if noted > 0
+            || is_large
+            || self.selection.late.values().any(|late| !late.histograms.is_empty())
+        {
             return None;
         }
         // The scan that follows finds damage again, and reports it.
-        if !matches!(self.gather(0..series, ReadMode::AtHand), Ok(true)) {
+        if !matches!(self.gather(self.places.clone(), ReadMode::AtHand), Ok(true)) {
             return None;
         }
-        let mut cost = self.batch.as_ref()?.cost(&self.snapshot, &self.series)?;
-        cost.samples += self.late.values().map(|late| late.floats.len()).sum::<usize>();
+        let mut cost = self.batch.as_ref()?.cost(&self.selection.snapshot, self.series())?;
+        cost.samples += self.selection.late.values().map(|late| late.floats.len()).sum::<usize>();
         Some(cost)
     }
 
     /// Gathers the series at `places`; `false` if they are not at hand.
     fn gather(&mut self, places: Range<usize>, mode: ReadMode) -> Result<bool, OpError> {
-        let series = &self.series[places.clone()];
+        let series = &self.selection.series[places.clone()];
         let batch = self.batch.get_or_insert_with(Batch::pooled);
-        let is_whole = batch.gather(self.head, &self.snapshot, series, mode)?;
+        let is_whole = batch.gather(self.selection.head, &self.selection.snapshot, series, mode)?;
         if is_whole {
             (self.next, self.gathered) = (places.end, (places.start, places));
         }
@@ -308,11 +275,11 @@ impl<'a> HeadScan<'a> {
 
     /// The series to gather next.
     fn next_batch(&self) -> Range<usize> {
-        let rest = self.series[self.next..].iter().take(BATCH_SERIES);
+        let rest = self.selection.series[self.next..self.places.end].iter().take(BATCH_SERIES);
         let (mut end, mut metrics) = (self.next, SmallVec::<[_; BATCH_METRICS_MAX]>::new());
         // Rounded, so that similar ranges have the same batches, whose blocks are cached.
-        let windows = self.windows.next_power_of_two();
-        for found in rest.take_while(|found| !self.snapshot.is_answered(found)) {
+        let windows = self.selection.windows.next_power_of_two();
+        for found in rest.take_while(|found| !self.selection.snapshot.is_answered(found)) {
             if metrics.len() < BATCH_METRICS_MAX && !metrics.contains(&found.metric) {
                 metrics.push(found.metric);
             }
@@ -322,33 +289,29 @@ impl<'a> HeadScan<'a> {
                 break;
             }
         }
-        match self.series.get(end) {
-            Some(next) if !self.snapshot.is_answered(next) => {
-                aligned(self.next..end, |place| self.series[place].series)
+        match self.selection.series[..self.places.end].get(end) {
+            Some(next) if !self.selection.snapshot.is_answered(next) => {
+                aligned(self.next..end, |place| self.selection.series[place].series)
             }
             _ => self.next..end,
         }
     }
 
-    /// The series, in the order of the roster.
-    pub(crate) fn refs(&self) -> Vec<SeriesRef> {
-        self.series.iter().map(|found| SeriesRef(found.series)).collect()
-    }
-
     /// Answers series from their newest sample as far as it lies in the range.
     fn take_newest(&mut self, samples_hint: usize, block: &mut SampleBlock) {
-        while let Some(found) = self.series.get(self.next).copied() {
-            if !self.snapshot.is_answered(&found) || block.values.len() >= samples_hint {
+        while let Some(found) = self.selection.series[..self.places.end].get(self.next).copied() {
+            if !self.selection.snapshot.is_answered(&found) || block.values.len() >= samples_hint {
                 break;
             }
-            let start_ms = self.late.get(&found.series).map_or(0, |late| late.newest_start_ms);
+            let start_ms =
+                self.selection.late.get(&found.series).map_or(0, |late| late.newest_start_ms);
             if start_ms != 0 {
                 block.starts_ms.resize(block.values.len(), 0);
                 block.starts_ms.push(start_ms);
             }
             block.timestamps_ms.push(found.last_ms);
             block.values.push(f64::from_bits(found.last_bits));
-            block.close_series(roster_index(self.next));
+            block.close_series(roster_index(self.next - self.places.start));
             self.next += 1;
         }
     }
@@ -358,13 +321,13 @@ impl<'a> HeadScan<'a> {
         let Some(batch) = &mut self.batch else { return Ok(()) };
         let (start, places) = &mut self.gathered;
         for at in places.by_ref() {
-            let found = &self.series[at];
-            let late = self.late.get(&found.series);
+            let found = &self.selection.series[at];
+            let late = self.selection.late.get(&found.series);
             let before = block.len();
-            let decoded = batch.decode(at - *start, found, late, &self.snapshot, block);
+            let decoded = batch.decode(at - *start, found, late, &self.selection.snapshot, block);
             decoded.map_err(|first_ms| undecodable(found.series, first_ms))?;
             if block.len() > before {
-                block.close_series(roster_index(at));
+                block.close_series(roster_index(at - self.places.start));
             }
             if is_full(block, samples_hint) {
                 break;
@@ -373,17 +336,12 @@ impl<'a> HeadScan<'a> {
         Ok(())
     }
 
-    /// About how much memory the list of series takes, in bytes.
-    pub(crate) fn bytes(&self) -> usize {
-        size_of_val(self.series.as_slice()) + self.labels.bytes()
-    }
-
     /// Writes down the labels of all series, before anybody asks for them.
     ///
     /// # Errors
     /// When the query may not go on, or has to begin anew because a series has moved to another partition.
     pub(crate) fn write_roster(&self, meter: &mut Meter<'_>) -> Result<(), OpError> {
-        let roster = self.labels.roster(&self.series, |part, is_whole| {
+        let roster = self.selection.labels.roster(self.series(), |part, is_whole| {
             part.iter().try_for_each(|labels| meter.series(labels_bytes(labels)))?;
             if is_whole { Ok(()) } else { Err(has_moved()) }
         })?;
@@ -400,14 +358,15 @@ impl SampleScan for HeadScan<'_> {
         drops_name: bool,
         meter: &mut Meter<'_>,
     ) -> Result<GroupMap, OpError> {
-        self.labels.groups(&self.series, grouping, drops_name, meter)
+        self.selection.labels.groups(self.series(), grouping, drops_name, meter)
     }
 
     fn roster(&self) -> SharedRoster {
-        match self.roster.get_or_init(|| self.labels.roster(&self.series, |_, _| Ok(()))) {
+        match self.roster.get_or_init(|| self.selection.labels.roster(self.series(), |_, _| Ok(())))
+        {
             Ok(roster) => Arc::clone(roster),
             // Whoever asks for samples hears why.
-            Err(_) => Roster::shared(vec![Labels::empty(); self.series.len()]),
+            Err(_) => Roster::shared(vec![Labels::empty(); self.places.len()]),
         }
     }
 
@@ -417,11 +376,7 @@ impl SampleScan for HeadScan<'_> {
         }
         block.clear();
         let samples_hint = samples_hint.min(DECODED_SAMPLES);
-        let is_large = *self.is_large.get_or_init(|| {
-            self.series.len() * self.windows > CACHED_BLOCKS_MAX
-                && self.blocks() > CACHED_BLOCKS_MAX
-        });
-        let mode = if is_large { ReadMode::Uncached } else { ReadMode::Cached };
+        let mode = self.selection.read_mode();
         // Series that yield little take time too, and the caller checks for cancellation.
         let pause_at = self.next + DECODED_SAMPLES;
         while self.has_more() && !is_full(block, samples_hint) && self.next < pause_at {

@@ -9,13 +9,18 @@ use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::{Roster, SharedRoster};
 
+use crate::dirty_pages::PAGE_LEN;
 use crate::evicted::PairReader;
 use crate::head::Head;
 use crate::index::PairId;
-use crate::select::evicted::{SERIES_UNDER_LOCK, unreadable};
+use crate::select::evicted::unreadable;
 use crate::select::groups::Groups;
 use crate::select::scan::{SelectedSeries, has_moved};
+use crate::select::steps::{end_step, step_len};
 use crate::state::State;
+
+/// Pairs of an evicted series for which there is room before the head's lock is taken.
+const USUAL_PAIRS: usize = 16;
 
 /// Where a scan gets labels from: the head, and for series that were evicted the pairs that it has read of them.
 #[derive(Debug)]
@@ -34,11 +39,16 @@ impl<'a> ScanLabels<'a> {
         Self { head, state_id: head.state_id(), evicted: Vec::new(), pairs: Vec::new() }
     }
 
-    /// Keeps the pairs of an evicted series; refs ascend. Returns how many bytes that takes.
-    pub(crate) fn keep(&mut self, series: u32, pairs: &[u32]) -> usize {
+    /// Makes room for the series of an evicted page.
+    pub(crate) fn reserve_page(&mut self) {
+        self.evicted.reserve(PAGE_LEN as usize);
+        self.pairs.reserve(PAGE_LEN as usize * USUAL_PAIRS);
+    }
+
+    /// Keeps the pairs of an evicted series; refs ascend.
+    pub(crate) fn keep(&mut self, series: u32, pairs: &[u32]) {
         self.pairs.extend_from_slice(pairs);
         self.evicted.push((series, self.pairs.len()));
-        size_of::<(u32, usize)>() + size_of_val(pairs)
     }
 
     /// Bytes of all that is kept.
@@ -58,8 +68,11 @@ impl<'a> ScanLabels<'a> {
     ) -> Result<SharedRoster, OpError> {
         let mut labels = Vec::with_capacity(series.len());
         let (mut reader, mut buffer) = (PairReader::new(self.head), Vec::new());
-        for part in series.chunks(SERIES_UNDER_LOCK) {
-            let (state, start, mut is_whole) = (self.head.read(), labels.len(), true);
+        while labels.len() < series.len() {
+            let state = self.head.read();
+            let start = labels.len();
+            let part = self.next_step(&state, &series[start..]);
+            let mut is_whole = true;
             // The numbers of pairs are valid only under one lock.
             let mut writer = LabelsWriter::default();
             let texts = |pair| state.index.pair_texts(PairId(pair));
@@ -75,6 +88,7 @@ impl<'a> ScanLabels<'a> {
                 labels.push(writer.write(pairs.get(1..).unwrap_or_default(), texts));
             }
             drop(state);
+            end_step(part.len());
             note(&labels[start..], is_whole)?;
         }
         Ok(Roster::shared(labels))
@@ -91,24 +105,64 @@ impl<'a> ScanLabels<'a> {
         drops_name: bool,
         meter: &mut Meter<'_>,
     ) -> Result<GroupMap, OpError> {
-        // One lock for all of them: between two, a pair's number could come to mean another pair.
-        let state = self.head.read();
-        let (mut groups, mut reader) =
-            (Groups::new(grouping, drops_name, series.len()), PairReader::new(self.head));
-        for (at, found) in series.iter().enumerate() {
-            let bytes = match groups.is_one() {
-                true => groups.add_to_the_one(),
-                false => {
-                    if at.is_multiple_of(PREFETCHED_SERIES) {
-                        groups.prefetch(&state, next_refs(&series[at..]));
-                    }
-                    let pairs = self.pairs(&state, found.series, &mut reader)?;
-                    groups.add(&state, pairs).ok_or_else(has_moved)?
-                }
-            };
-            meter.series(bytes)?;
+        if !grouping.is_without && grouping.labels.is_empty() {
+            meter.charge(series.len() * size_of::<u32>())?;
+            let groups = Roster::shared(vec![Labels::empty(); series.len().min(1)]);
+            return Ok(GroupMap { groups, of: vec![0; series.len()] });
         }
-        groups.finish(&state.index, |bytes| meter.series(bytes))
+        let mut groups = Groups::new(grouping, drops_name, series.len());
+        let mut reader = PairReader::new(self.head);
+        let mut first_state_id = None;
+        let mut rest = series;
+        while !rest.is_empty() {
+            // These series have all existed since the selection, so equal numbers mean equal pairs in every step.
+            let state = self.head.read();
+            if *first_state_id.get_or_insert(self.head.state_id()) != self.head.state_id() {
+                return Err(has_moved());
+            }
+            let part = self.next_step(&state, rest);
+            rest = &rest[part.len()..];
+            let mut bytes = 0;
+            for (at, found) in part.iter().enumerate() {
+                if at.is_multiple_of(PREFETCHED_SERIES) {
+                    groups.prefetch(&state, next_refs(&part[at..]));
+                }
+                let pairs = self.pairs(&state, found.series, &mut reader)?;
+                bytes += groups.add(&state, pairs).ok_or_else(has_moved)?;
+            }
+            bytes += groups.write_labels(&state.index);
+            drop(state);
+            end_step(part.len());
+            meter.many_series(part.len(), bytes)?;
+            groups.reserve_step();
+        }
+        Ok(groups.finish())
+    }
+
+    /// The first of `series`, as many as one step takes. A page that was evicted after the selection has to be read, and
+    /// counts with all of its series.
+    fn next_step<'b>(&self, state: &State, series: &'b [SelectedSeries]) -> &'b [SelectedSeries] {
+        let series = &series[..series.len().min(step_len())];
+        if state.evicted.is_empty() {
+            return series;
+        }
+        let mut count = 0;
+        let mut work = 0;
+        for run in series.chunk_by(|a, b| a.series / PAGE_LEN == b.series / PAGE_LEN) {
+            let first = run[0].series;
+            let is_read = state.evicted.find(first).is_some() && self.kept_at(first).is_none();
+            count += run.len();
+            work += if is_read { PAGE_LEN as usize } else { run.len() };
+            if work >= step_len() {
+                break;
+            }
+        }
+        &series[..count]
+    }
+
+    #[inline]
+    fn kept_at(&self, series: u32) -> Option<usize> {
+        self.evicted.binary_search_by_key(&series, |(series, _)| *series).ok()
     }
 
     #[inline]
@@ -118,7 +172,7 @@ impl<'a> ScanLabels<'a> {
         series: u32,
         reader: &'b mut PairReader<'_>,
     ) -> Result<&'b [u32], OpError> {
-        if let Ok(at) = self.evicted.binary_search_by_key(&series, |(series, _)| *series)
+        if let Some(at) = self.kept_at(series)
             && self.head.state_id() == self.state_id
             && state.has_series(series)
         {

@@ -127,7 +127,7 @@ fn only(samples: &Mixed, is_wanted: impl Fn(&Labels, i64) -> bool) -> Mixed {
 
 /// What shipments would have of a day.
 pub(super) fn ship(head: &Head, day: Day, span: ClosedSpan) -> Mixed {
-    let series = closed_series(head, day).unwrap();
+    let series = crate::testing::series_of_span(head, day, span).unwrap();
     let reversed: Vec<_> = series.iter().rev().cloned().collect();
     let mut chunks = vec![Vec::new(); series.len()];
     let mut take = |at: usize, chunk: &[u8]| chunks[at].push(chunk.to_vec());
@@ -174,11 +174,7 @@ impl World {
                 self.rig.apply(encode_retention(before_ms));
             }
             Step::Checkpoint => self.rig.checkpoint(),
-            Step::FailedCheckpoint => {
-                let mut batch = self.rig.store.batch();
-                self.rig.head.checkpoint(&mut batch);
-                self.rig.store.write(batch).unwrap();
-            }
+            Step::FailedCheckpoint => _ = write_checkpoint(&self.rig.head),
             Step::Compact => _ = self.rig.compact(),
             Step::CompactPartly { steps } => compact_partly(&self.rig.head, *steps, || {}),
             Step::Flush => self.rig.store.flush().unwrap(),

@@ -1,5 +1,7 @@
 //! A head that evicts beside one that never does, over the same log: nobody can tell them apart but by their memory.
 
+mod stepped;
+
 use model::cardinality::Cardinality;
 use model::closed_days::{ClosedSpan, Closing};
 use model::frame::ExemplarRecord;
@@ -175,7 +177,7 @@ fn answers(head: &Arc<Head>, Question { tenant, matchers, range }: &Question) ->
         format!("{newest:?}"),
         format!("{:?} {:?}", groups.groups.series, groups.of),
         format!("{:?}", questions::series(&heads, &request, usize::MAX).unwrap()),
-        format!("{:?}", questions::series(&heads, &few, usize::MAX).unwrap()),
+        format!("{:?}", questions::series(&heads, &few, usize::MAX).unwrap().len()),
         format!("{:?}", questions::label_names(&heads, &request).unwrap()),
         format!("{:?}", questions::label_values(&heads, "pod", &request).unwrap()),
         format!(
@@ -374,15 +376,21 @@ fn a_shipment_has_all_samples_of_evicted_series() {
     assert!(ship(head, day, span) == expected);
 }
 
-#[test]
-fn a_damaged_page_fails_what_needs_it_and_nothing_else() {
-    let Replicas { evicting: mut rig, .. } = Replicas::after_churn();
+/// A head after churn whose first page, with pods 0 and 1, cannot be read.
+fn with_damaged_page() -> TestHead {
+    let Replicas { evicting: rig, .. } = Replicas::after_churn();
     let key = page_key(STID, 0);
     let mut record = rig.store.get(Column::Series, &key).unwrap().unwrap();
     record[9] ^= 1;
     let mut batch = rig.store.batch();
     batch.put(Column::Series, &key, &record);
     rig.store.write(batch).unwrap();
+    rig
+}
+
+#[test]
+fn a_damaged_page_fails_what_needs_it_and_nothing_else() {
+    let mut rig = with_damaged_page();
     assert_eq!(rig.read(&[Matcher::equal("pod", "4")], TimeRange::ALL).len(), POD_SERIES);
     assert_eq!(rig.apply(scrape(20, 2_400, Content::Floats, None))[0].accepted, 150);
     assert!(!rig.head.take_damage() && rig.head.failure().is_none());

@@ -124,6 +124,19 @@ fn what_is_written_are_the_golden_bytes() {
     expect_test::expect_file!["golden_deletes.txt"].assert_eq(&dump(&with_deletes()));
 }
 
+#[test]
+fn digests_are_those_of_the_released_rule() {
+    let hashes = [example(), closed(), with_deletes()].map(|mut rig| {
+        rig.apply(encode_digest());
+        format!("{:016x}", rig.head.last_digest().unwrap().hash)
+    });
+    assert_eq!(
+        hashes,
+        ["80fef4542382e379", "c727442607056ed7", "a9563ea6bf4d69cc"],
+        "replicas of different versions would be judged to differ"
+    );
+}
+
 fn dump(rig: &TestHead) -> String {
     let mut dump = String::new();
     for (name, column) in COLUMNS {

@@ -237,3 +237,18 @@ fn the_oldest_commands_go_when_there_is_no_more_room() {
     let nothing = rig.head.kept_commands(1, usize::MAX).unwrap();
     assert_eq!((nothing.commands.len(), nothing.next), (0, 1));
 }
+
+#[test]
+fn commands_that_a_failed_checkpoint_had_no_room_for_can_be_kept_by_the_next_one() {
+    let mut rig = TestHead::new();
+    rig.apply(upto(0));
+    rig.head.limit_kept_bytes(300);
+    (1..=10).for_each(|second| write(&mut rig, "up", second));
+    rig.keep_commands();
+    let sent = last_entry(&rig) - 2;
+    rig.apply(upto(sent));
+    let unsent = logged(&rig, sent);
+    assert!(!unsent.is_empty());
+    rig.checkpoint();
+    assert_eq!(kept(&rig, sent + 1), unsent);
+}

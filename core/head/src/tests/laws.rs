@@ -163,11 +163,7 @@ pub(crate) fn run(rig: &mut TestHead, naive: &mut Naive, step: &Step) {
             naive.refs.retain(|series| state.pages.find(series.0).is_some());
         }
         Step::Checkpoint => rig.checkpoint(),
-        Step::FailedCheckpoint => {
-            let mut batch = rig.store.batch();
-            rig.head.checkpoint(&mut batch);
-            rig.store.write(batch).unwrap();
-        }
+        Step::FailedCheckpoint => _ = write_checkpoint(&rig.head),
         Step::Compact { steps, during } => compact_partly(&Arc::clone(&rig.head), *steps, || {
             during.iter().for_each(|step| run(rig, naive, step));
         }),

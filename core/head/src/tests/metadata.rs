@@ -41,7 +41,7 @@ fn knows(steps: &[Step]) -> bool {
     }
     let state = rig.head.read();
     let tenant = state.index.find_tenant("anonymous").unwrap();
-    !state.metadata.list(tenant, Some("m")).is_empty()
+    state.metadata.list(tenant, "m").any(|it| it.family == "m")
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub(crate) struct Sample {
 }
 
 #[derive(Debug, Clone)]
-enum Step {
+pub(crate) enum Step {
     Write(Vec<Sample>),
     Retention {
         minute: i64,
@@ -109,7 +109,7 @@ pub(crate) fn sample_run() -> impl Strategy<Value = Vec<Sample>> {
     )
 }
 
-fn step() -> impl Strategy<Value = Step> {
+pub(crate) fn step() -> impl Strategy<Value = Step> {
     let (series, minute, starts) = (0_usize..3, 0_i64..500, prop_oneof![Just(0), 1..4_i64]);
     let run = sample_run().prop_map(Step::Write);
     let one = (series, minute.clone(), any::<bool>(), 0..9_u64, starts).prop_map(
@@ -132,7 +132,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 #[derive(Debug, Default)]
-struct Naive {
+pub(crate) struct Naive {
     samples: Mixed,
     newest: BTreeMap<Labels, i64>,
     dropped_before_ms: Option<i64>,
@@ -203,7 +203,7 @@ pub(crate) fn write_to(
     rig.apply(frames(&[&builder.finish()])).remove(0)
 }
 
-fn run(rig: &mut TestHead, naive: &mut Naive, step: &Step) {
+pub(crate) fn run(rig: &mut TestHead, naive: &mut Naive, step: &Step) {
     match step {
         Step::Write(samples) => {
             let applied = write(rig, samples);
@@ -229,11 +229,7 @@ fn run(rig: &mut TestHead, naive: &mut Naive, step: &Step) {
             naive.drop_before(before_ms);
         }
         Step::Checkpoint => rig.checkpoint(),
-        Step::FailedCheckpoint => {
-            let mut batch = rig.store.batch();
-            rig.head.checkpoint(&mut batch);
-            rig.store.write(batch).unwrap();
-        }
+        Step::FailedCheckpoint => _ = write_checkpoint(&rig.head),
         Step::Compact => _ = rig.compact(),
         Step::CompactPartly { steps } => compact_partly(&rig.head, *steps, || {}),
         Step::Flush => rig.store.flush().unwrap(),

@@ -80,7 +80,7 @@ fn a_restart_changes_no_record_and_checkpoints_write_what_has_changed() {
     write(&mut rig, &deletion("c")).unwrap();
     let (expected, before) = (texts(&rig.head), digest(&rig.head));
     // One that never reaches the disk.
-    rig.head.checkpoint(&mut rig.store.batch());
+    drop(rig.head.checkpoint(&mut rig.store.batch()));
     rig.checkpoint();
     assert_eq!(stored(&rig.store), 2);
     rig.crash();
@@ -142,17 +142,12 @@ fn check_that_records_stay(cut: Cut) {
         head.apply(2, &encode_split(&split));
     }
     assert_eq!(texts(&copy), ["a=1@1"], "it is the same until it is another partition");
-    let mut batch = store[1].batch();
-    let checkpointed = copy.checkpoint(&mut batch);
-    store[1].write(batch).unwrap();
-    copy.checkpoint_done(checkpointed);
+    copy.checkpoint_done(write_checkpoint(&copy));
     let end = |region| encode_split_end(&SplitEnd { split_entry: 2, epoch: 1, region });
     origin.apply(3, &end(stays));
     copy.apply(3, &end(leaves));
     assert_eq!((texts(&origin).len(), texts(&copy).len()), (1, 0));
-    let mut batch = store[1].batch();
-    copy.checkpoint(&mut batch);
-    store[1].write(batch).unwrap();
+    write_checkpoint(&copy);
     assert_eq!(stored(&store[1]), 0);
     assert!(texts(&head(1, split.to)).is_empty());
 }

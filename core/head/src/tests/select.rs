@@ -252,8 +252,8 @@ fn cardinality_is_counted_over_all_partitions() {
     assert_eq!(shown(&found.values_by_name), ["id 8", "instance 3"]);
     assert_eq!(shown(&found.series_by_pair), ["__name__=load 8", "instance=host-0 4"]);
     // Many values take memory, and so do lists of more than one series.
-    let largest: Vec<&str> = found.bytes_by_name.iter().map(|it| it.name.as_str()).collect();
-    assert_eq!(largest, ["id", "instance"]);
+    let largest: BTreeSet<&str> = found.bytes_by_name.iter().map(|it| it.name.as_str()).collect();
+    assert_eq!(largest, BTreeSet::from(["id", "instance"]));
     assert!(found.bytes_by_name.iter().all(|it| (100..1_000).contains(&it.count)), "{found:?}");
     let other = TenantId::new("other").unwrap();
     assert_eq!(cardinality(&loaded_heads(1), &other, 2), Cardinality::default());

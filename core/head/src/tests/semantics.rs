@@ -196,9 +196,12 @@ fn the_last_writer_of_metadata_wins() {
     rig.crash();
     let state = rig.head.read();
     let tenant = state.index.find_tenant("anonymous").unwrap();
-    let list = state.metadata.list(tenant, None);
-    assert_eq!(state.metadata.list(tenant, Some("up")), list);
-    assert_eq!(state.metadata.list(tenant, Some("u")), []);
+    let list = state.metadata.list(tenant, "").collect::<Vec<_>>();
+    drop(state);
+    let heads = [Arc::clone(&rig.head)];
+    let of_family = |family| crate::select::metadata(&heads, &TenantId::anonymous(), Some(family));
+    assert_eq!(of_family("up"), list);
+    assert_eq!(of_family("u"), []);
     expect![[r#"[FamilyMetadata { family: "up", kind: "counter", help: "new", unit: "s" }]"#]]
         .assert_eq(&format!("{list:?}"));
 }
@@ -278,7 +281,7 @@ fn a_checkpoint_writes_nothing_twice() {
     let mut rig = TestHead::new();
     rig.write(&[(labels(&[("__name__", "up")]), BASE_MS, 1), (labels(&[("__name__", "a")]), 0, 2)]);
     let mut batch = rig.store.batch();
-    rig.head.checkpoint(&mut batch);
+    rig.head.checkpoint(&mut batch).complete(&mut batch).unwrap();
     let written = batch.bytes() as u64;
     rig.store.write(batch).unwrap();
     let stored: u64 = Column::ALL.into_iter().map(|column| rig.store.size_bytes(column)).sum();

@@ -63,6 +63,28 @@ fn blocks_and_chunks_of_the_same_samples_can_be_mixed() {
 }
 
 #[test]
+fn labels_are_built_only_for_the_series_of_a_span() {
+    const HOUR_MS: i64 = 3_600_000;
+    let mut rig = TestHead::new();
+    let mut from = Closing::NONE;
+    // Returns the series of the span that begins with the previous closing.
+    let mut write_and_close = |samples: &[(&str, i64)], before_hour: i64| {
+        for (name, hour) in samples {
+            rig.write(&[(labels(&[("__name__", name)]), BASE_MS + hour * HOUR_MS, 0)]);
+        }
+        rig.apply(encode_close(BASE_MS + before_hour * HOUR_MS));
+        let to = rig.head.closed().days.last();
+        let span = ClosedSpan { from: std::mem::replace(&mut from, to), to };
+        let series = crate::testing::series_of_span(&rig.head, DAY, span).unwrap();
+        series.iter().map(|it| it.labels.metric_name()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(write_and_close(&[("a", 1), ("b", 3), ("c", 5)], 2), "a");
+    assert_eq!(write_and_close(&[], 4), "b");
+    assert_eq!(write_and_close(&[], 6), "c");
+    assert_eq!(write_and_close(&[("late", 3), ("d", 7)], 8), "b c late d");
+}
+
+#[test]
 fn any_damage_to_a_shipped_chunk_or_block_is_detected() {
     let (series, shipments) = shipments(&closed_window(false));
     for shipped in shipments {

@@ -214,9 +214,7 @@ fn check_copy(cut: Cut) {
     }
     assert!(copy.has_all_of(group(9)) && !copy.has_all_of(group(8)));
     assert!(!rig.head.has_all_of(group(9)), "it is the one that is copied");
-    let mut batch = store.batch();
-    copy.checkpoint(&mut batch);
-    store.write(batch).unwrap();
+    write_checkpoint(&copy);
     let copy = Head::restore(NEW, STID, store).unwrap();
     assert!(copy.has_all_of(group(9)), "a restart changes nothing");
     let (last, _) = rig.log.last().unwrap();

@@ -110,6 +110,18 @@ impl GroupStates {
         Ok(Self { op, steps, parts, places, states, totals: Totals::new(groups, steps), charge })
     }
 
+    /// Appends this many groups without a state.
+    ///
+    /// # Errors
+    /// When the query has no memory for them.
+    pub fn add_groups(&mut self, groups: usize, rt: &dyn OperatorRuntime) -> Result<(), OpError> {
+        self.charge.add_bytes(groups * (size_of::<Option<u32>>() + size_of::<KeptState>()), rt)?;
+        self.places.resize(self.places.len() + groups, None);
+        self.states.reserve(self.places.len() - self.states.len());
+        self.totals.set_group_count(self.places.len());
+        Ok(())
+    }
+
     /// Frees all states.
     pub fn release(&mut self, rt: &dyn OperatorRuntime) {
         self.places = vec![];

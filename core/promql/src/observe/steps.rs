@@ -102,6 +102,13 @@ impl StepCounts {
         self.read[step] += read;
     }
 
+    /// Adds the counts that the same expression has for other series.
+    pub(crate) fn add_all(&mut self, other: &Self) {
+        let looked_at = self.looked_at.iter_mut().zip(&other.looked_at);
+        let read = self.read.iter_mut().zip(&other.read);
+        looked_at.chain(read).for_each(|(total, count)| *total += count);
+    }
+
     /// Adds the counts of a part of the query to those of the whole.
     pub fn merge(&mut self, part: &Self) {
         for (total, read) in self.read.iter_mut().zip(&part.read) {

@@ -8,16 +8,14 @@ use std::sync::Arc;
 use arrow_array::{RecordBatch, UInt32Array};
 
 use super::FragmentSink;
-use super::choose::put;
+use super::choose::RunningChoice;
 use crate::bind::GroupMap;
 use crate::fragment::Fragment;
 use crate::kernel::aggregate::{AggregateAnnotations, GroupStates};
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::{Roster, SharedRoster, series_index};
-use crate::row::Row;
-use crate::stage::start_choice;
-use crate::tile::{TileBuilder, TileView, hold, malformed, samples_of, series_column};
+use crate::tile::{TileView, hold, malformed, samples_of, series_column};
 
 /// Combines the tiles of all partitions. Its memory, and that of its result, stays charged until the query ends.
 #[derive(Debug)]
@@ -49,10 +47,7 @@ impl<'a> ResultCombiner<'a> {
         rt: &'a dyn OperatorRuntime,
     ) -> Result<Self, OpError> {
         let mut meter = Meter::new(rt);
-        let (roster, positions) = match fragment.aggregate {
-            Some(_) => GroupMap::merge(rosters, &mut meter)?,
-            None => concatenate(rosters, &mut meter)?,
-        };
+        let (roster, positions) = merge_rosters(fragment, rosters, &mut meter)?;
         meter.finish()?;
         let aggregate = fragment.aggregate.as_ref().filter(|_| fragment.reads_samples);
         let states = aggregate
@@ -72,12 +67,7 @@ impl<'a> ResultCombiner<'a> {
         rt.check()?;
         match &mut self.states {
             Some(states) => {
-                let tile = TileView::new(tile, self.fragment.grid.steps)?;
-                for (i, group) in tile.series().iter().enumerate() {
-                    let group = positions[*group as usize] as usize;
-                    states.merge_row(group, &tile, i, &mut self.annotations, rt)?;
-                }
-                Ok(())
+                merge_states(self.fragment, tile, positions, states, &mut self.annotations, rt)
             }
             None => self.out.tile(renumbered(tile, positions)?),
         }
@@ -103,32 +93,13 @@ impl<'a> ResultCombiner<'a> {
 
     fn choose_again(&mut self) -> Result<(), OpError> {
         let Some(choice) = &self.fragment.choice else { return Ok(()) };
-        let (steps, rt) = (self.fragment.grid.steps, self.out.rt);
-        let mut meter = Meter::new(rt);
-        let mut chooser = start_choice(choice, &self.roster, steps, &mut meter, rt)?;
-        let (mut row, mut builder) = (Row::absent(steps), TileBuilder::for_series(steps));
+        let rt = self.out.rt;
+        let mut choice = RunningChoice::new(choice, &self.roster, self.fragment.grid.steps, rt)?;
         for tile in std::mem::take(&mut self.out.tiles) {
             rt.release_samples(samples_of(&tile));
-            let tile = TileView::new(&tile, steps)?;
-            for (i, series) in tile.series().iter().enumerate() {
-                meter.values(steps)?;
-                tile.copy_row(i, &mut row)?;
-                if let Some(series) = chooser.take(0, *series, &mut row, rt)? {
-                    put(&mut builder, series, &row, &mut self.out)?;
-                }
-            }
+            choice.add_tile(&tile, &mut self.out)?;
         }
-        for k in 0..chooser.close(rt)? {
-            meter.values(steps)?;
-            if let Some(series) = chooser.emit(k, &mut row, rt)? {
-                put(&mut builder, series, &row, &mut self.out)?;
-            }
-        }
-        chooser.release(rt);
-        meter.release();
-        if !builder.is_empty() {
-            self.out.tile(builder.take()?)?;
-        }
+        choice.finish(&mut self.out)?;
         self.drop_unused_series()
     }
 
@@ -168,12 +139,41 @@ impl FragmentSink for ChargedTiles<'_> {
     }
 }
 
+/// One roster for the results of several partitions, and for each of them the positions of its series there.
+pub(super) fn merge_rosters(
+    fragment: &Fragment,
+    rosters: &[SharedRoster],
+    meter: &mut Meter<'_>,
+) -> Result<(SharedRoster, Vec<Vec<u32>>), OpError> {
+    match fragment.aggregate {
+        Some(_) => GroupMap::merge(rosters, meter),
+        None => concatenate(rosters, meter),
+    }
+}
+
+/// Merges a tile of states whose groups have these `positions` among `states`.
+pub(super) fn merge_states(
+    fragment: &Fragment,
+    tile: &RecordBatch,
+    positions: &[u32],
+    states: &mut GroupStates,
+    annotations: &mut AggregateAnnotations,
+    rt: &dyn OperatorRuntime,
+) -> Result<(), OpError> {
+    let tile = TileView::new(tile, fragment.grid.steps)?;
+    for (i, group) in tile.series().iter().enumerate() {
+        states.merge_row(positions[*group as usize] as usize, &tile, i, annotations, rt)?;
+    }
+    Ok(())
+}
+
 /// Series with equal labels stay apart: the final stage decides whether they are an error.
 fn concatenate(
     rosters: &[SharedRoster],
     meter: &mut Meter<'_>,
 ) -> Result<(SharedRoster, Vec<Vec<u32>>), OpError> {
-    let (mut series, mut positions) = (vec![], vec![]);
+    let mut series = Vec::with_capacity(rosters.iter().map(|roster| roster.len()).sum());
+    let mut positions = vec![];
     for roster in rosters {
         meter.charge(size_of_val(&roster.series[..]) + roster.len() * size_of::<u32>())?;
         positions.push((series.len()..series.len() + roster.len()).map(series_index).collect());
@@ -182,7 +182,7 @@ fn concatenate(
     Ok((Roster::shared(series), positions))
 }
 
-fn renumbered(tile: &RecordBatch, positions: &[u32]) -> Result<RecordBatch, OpError> {
+pub(super) fn renumbered(tile: &RecordBatch, positions: &[u32]) -> Result<RecordBatch, OpError> {
     let series = series_column(tile)?.iter().map(|series| positions[*series as usize]);
     let mut columns = tile.columns().to_vec();
     columns[0] = Arc::new(UInt32Array::from_iter_values(series));

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use chassis::memory::{MemoryLease, MemoryLevel, ProcessMemory};
+use chassis::memory::{MemoryLease, MemoryLevel, ProcessMemory, STEP_BYTES};
 use model::TimestampMs;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -321,6 +321,12 @@ impl PendingScrape {
         size_of::<Self>()
             + pages.map(|page| page.body.len()).sum::<usize>()
             + values * size_of::<(&str, f64)>()
+    }
+
+    /// Whether reading the scrape again takes so much memory that it can be refused.
+    pub(super) fn is_large(&self) -> bool {
+        let bytes = self.page_bytes.max(self.before.as_ref().map_or(0, |before| before.bytes));
+        (1 + READ_FACTOR) * bytes >= STEP_BYTES
     }
 }
 

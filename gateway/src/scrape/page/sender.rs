@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
+use super::PageError;
 use super::compare::{PageComparer, PendingScrape};
 use super::loss::{exceeded_limit, lost_to};
 use super::metrics::PageMetrics;
@@ -44,6 +45,9 @@ const WRITES_MAX: usize = 32;
 /// After this time it is tried again to store what waits.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A held scrape that finds no memory is dropped after this many attempts. New scrapes of large pages hold memory only briefly.
+const READ_ATTEMPTS: usize = 10;
+
 /// How much larger pages are than when they are compressed.
 const UNPACKED_GROWTH: usize = 8;
 
@@ -58,6 +62,8 @@ pub(super) struct SenderParts {
     pub(super) write_timeout: Duration,
     /// Of scrapes that wait.
     pub(super) waiting_bytes_max: usize,
+    /// The number of tasks that may resend them.
+    pub(super) resends_max: usize,
 }
 
 /// See the module's documentation.
@@ -67,6 +73,8 @@ pub(super) struct SampleSender {
     gathered: Mutex<HashMap<TenantId, Gathered>>,
     waiting: Mutex<WaitingScrapes>,
     writes: Semaphore,
+    /// Large scrapes are resent one at a time, so that they do not take memory from each other.
+    large_resend: Semaphore,
     idle: Mutex<Vec<PartitionBuffers>>,
     recent_metadata: RecentMetadata,
 }
@@ -90,8 +98,8 @@ struct Gathered {
 struct WaitingScrapes {
     scrapes: VecDeque<PendingScrape>,
     bytes: usize,
-    /// Whether somebody is sending them.
-    is_sending: bool,
+    /// The number of tasks that resend them. It is one while ingesters are unavailable, and grows with each success.
+    resends: usize,
 }
 
 impl SampleSender {
@@ -101,6 +109,7 @@ impl SampleSender {
             gathered: Mutex::default(),
             waiting: Mutex::default(),
             writes: Semaphore::new(WRITES_MAX),
+            large_resend: Semaphore::new(1),
             idle: Mutex::default(),
             recent_metadata: RecentMetadata::default(),
         }
@@ -193,9 +202,16 @@ impl SampleSender {
             waiting.scrapes.push_back(scrape);
         }
         self.limit(&mut waiting);
-        let is_first = !std::mem::replace(&mut waiting.is_sending, true);
         drop(waiting);
-        if is_first {
+        self.add_resend(1);
+    }
+
+    /// Starts another task that resends, if scrapes wait and fewer than `resends_max` run.
+    fn add_resend(self: &Arc<Self>, resends_max: usize) {
+        let mut waiting = self.waiting.lock();
+        if waiting.resends < resends_max && !waiting.scrapes.is_empty() {
+            waiting.resends += 1;
+            drop(waiting);
             let sender = Arc::clone(self);
             self.parts.tasks.spawn("scrape-resend", async move { sender.send_waiting().await });
         }
@@ -222,27 +238,25 @@ impl SampleSender {
         let mut stopping = std::pin::pin!(self.parts.tasks.stopping());
         loop {
             let Some(oldest) = self.take_oldest() else { return };
-            let mut scrapes = Vec::new();
-            for scrape in oldest {
-                match self.parts.comparer.read_again(&scrape).await {
-                    Ok(samples) => scrapes.push(ReadScrape { scrape, samples }),
-                    // Keeping it would block all scrapes behind it.
-                    Err(error) => self.give_up(&[scrape], &error),
-                }
-            }
-            let sent = self.write(&scrapes, true).await;
-            let scrapes = scrapes.into_iter().map(|read| read.scrape);
+            let (scrapes, sent) = self.resend(oldest).await;
             match sent {
-                Ok(()) => continue,
+                Ok(()) => {
+                    self.add_resend(self.parts.resends_max);
+                    continue;
+                }
                 Err(failure) if failure.is_retryable() => {
                     let mut waiting = self.waiting.lock();
-                    for scrape in scrapes.rev() {
+                    for scrape in scrapes.into_iter().rev() {
                         waiting.bytes += scrape.bytes();
                         waiting.scrapes.push_front(scrape);
                     }
                     self.limit(&mut waiting);
+                    if waiting.resends > 1 {
+                        waiting.resends -= 1;
+                        return;
+                    }
                 }
-                Err(failure) => self.give_up(&scrapes.collect::<Vec<_>>(), &failure),
+                Err(failure) => self.give_up(&scrapes, &failure),
             }
             if tokio::time::timeout(RETRY_INTERVAL, &mut stopping).await.is_ok() {
                 return;
@@ -250,11 +264,49 @@ impl SampleSender {
         }
     }
 
-    /// The oldest scrapes of one tenant, as many as are sent at once; `None` if nothing waits.
+    /// Reads scrapes again and writes them. Returns those that could be read, and the outcome of the write.
+    async fn resend(
+        &self,
+        pending: Vec<PendingScrape>,
+    ) -> (Vec<PendingScrape>, Result<(), Failure>) {
+        let _turn = match pending.iter().any(PendingScrape::is_large) {
+            true => self.large_resend.acquire().await.ok(),
+            false => None,
+        };
+        let mut scrapes = Vec::new();
+        for scrape in pending {
+            match self.read_again(&scrape).await {
+                Ok(samples) => scrapes.push(ReadScrape { scrape, samples }),
+                // Keeping it would block all scrapes behind it.
+                Err(error) => self.give_up(&[scrape], &error),
+            }
+        }
+        let sent = self.write(&scrapes, true).await;
+        (scrapes.into_iter().map(|read| read.scrape).collect(), sent)
+    }
+
+    /// Reads a held scrape. Waits a while if there is no memory for it.
+    async fn read_again(&self, scrape: &PendingScrape) -> Result<Vec<TargetSamples>, PageError> {
+        let mut attempts = 1;
+        loop {
+            let read = self.parts.comparer.read_again(scrape).await;
+            if !matches!(read, Err(PageError::Memory(_))) || attempts == READ_ATTEMPTS {
+                return read;
+            }
+            if tokio::time::timeout(RETRY_INTERVAL, self.parts.tasks.stopping()).await.is_ok() {
+                return read;
+            }
+            attempts += 1;
+        }
+    }
+
+    /// The oldest scrapes of one tenant, as many as are sent at once; `None` if nothing waits, which ends the caller.
     fn take_oldest(&self) -> Option<Vec<PendingScrape>> {
         let mut waiting = self.waiting.lock();
-        let (mut oldest, mut bytes) = (Vec::<PendingScrape>::new(), 0);
+        let mut oldest = Vec::<PendingScrape>::new();
+        let mut bytes = 0;
         while bytes < GATHER_BYTES_MAX / UNPACKED_GROWTH
+            && !oldest.last().is_some_and(PendingScrape::is_large)
             && let Some(next) = waiting.scrapes.pop_front_if(|next| {
                 oldest.first().is_none_or(|first| first.target.tenant == next.target.tenant)
             })
@@ -263,7 +315,7 @@ impl SampleSender {
             oldest.push(next);
         }
         waiting.bytes -= bytes;
-        waiting.is_sending = !oldest.is_empty();
+        waiting.resends -= usize::from(oldest.is_empty());
         self.parts.metrics.set_held_bytes(waiting.bytes);
         Some(oldest).filter(|oldest| !oldest.is_empty())
     }

@@ -142,10 +142,13 @@ impl<M: Machine> Group<M> {
         changed.map(|_| ()).map_err(|error| self.unchanged(error))
     }
 
-    /// Whether `replica` has nearly all that this leader has, and answers.
+    /// Whether `replica` answers, and has received and applied nearly all that this leader has. Applying a long log takes
+    /// much longer than receiving it.
     pub fn is_caught_up(&self, replica: u64) -> bool {
+        let unapplied = self.run.load().liveness.unapplied(self.leader_id(), replica);
         self.silence(replica) <= SILENCE_MAX
-            && has_caught_up(&self.metrics().borrow_watched(), replica)
+            && unapplied <= LAG_MAX
+            && has_received(&self.metrics().borrow_watched(), replica)
     }
 
     /// How long ago `replica` has last answered this leader; one that never has is silent for as long as
@@ -197,7 +200,7 @@ impl<M: Machine> Group<M> {
             now.replication.as_ref().and_then(|progress| *progress.get(replica)?)
         };
         let answering = others.filter(|replica| self.silence(*replica) <= SILENCE_MAX);
-        if let Some(successor) = answering.max_by_key(matched) {
+        if let Some(successor) = answering.max_by_key(|it| (self.is_caught_up(*it), matched(it))) {
             self.transfer_leadership_to(successor).await;
         }
     }
@@ -244,7 +247,7 @@ pub(super) fn leader_node(server: &RaftServerMetrics<TypeConfig>) -> Option<u64>
     server.membership_config.get_node(&server.current_leader?).map(|member| member.node)
 }
 
-fn has_caught_up(now: &RaftMetrics<TypeConfig>, replica: u64) -> bool {
+fn has_received(now: &RaftMetrics<TypeConfig>, replica: u64) -> bool {
     let matched = now.replication.as_ref().and_then(|progress| *progress.get(&replica)?);
     let next = |index: Option<u64>| index.map_or(0, |index| index + 1);
     let lag = next(now.last_log_index).saturating_sub(next(matched.map(|last| last.index)));

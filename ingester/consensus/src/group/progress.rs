@@ -55,6 +55,11 @@ impl<M: Machine> Group<M> {
         self.checkpoints.latest()?.last_log_id.map(|covered| covered.index)
     }
 
+    /// The size of the last checkpoint; 0 before the first one of this process.
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.checkpoints.last_bytes.load(Ordering::Relaxed)
+    }
+
     /// Whether the machine only listened here, to begin a group of its own ([`crate::Fork`]), and has all that it needs
     /// for that. It stands still then, however far the log goes on.
     pub fn has_all(&self) -> bool {

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use model::machine::Checkpointed;
+use model::machine::{Checkpointed, PendingCheckpoint};
 use model::storage::memory::MemoryState;
 use model::storage::{Column, StateBatch, StateStore};
 use parking_lot::Mutex;
@@ -63,11 +63,11 @@ impl Machine for Tally {
         self.failure.get()
     }
 
-    fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
+    fn checkpoint(&self, batch: &mut StateBatch) -> PendingCheckpoint {
         let inner = self.inner.lock();
         let value = [&inner.0.to_le_bytes()[..], &inner.1].concat();
         batch.put(Column::Pages, &tally_key(), &value);
-        Checkpointed(inner.0)
+        Checkpointed(inner.0).into()
     }
 
     fn checkpoint_done(&self, _checkpointed: Checkpointed) {}
@@ -210,7 +210,7 @@ async fn a_checkpoint_that_was_not_flushed_did_not_happen() {
     node.group.checkpoint().await.unwrap();
     node.execute(b"y").await;
     let mut batch = disk.state.batch();
-    Machine::checkpoint(node.group.machine().as_ref(), &mut batch);
+    Machine::checkpoint(node.group.machine().as_ref(), &mut batch).complete(&mut batch).unwrap();
     disk.state.write(batch).unwrap();
     node.stop().await;
     disk.crash();
@@ -282,6 +282,32 @@ async fn a_group_that_has_stopped_by_itself_goes_on_from_what_it_has_in_memory()
     disk.crash();
     let node = disk.boot().await;
     assert_eq!(node.execute(b"x").await, 4);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_is_acknowledged_while_the_store_blocks_a_checkpoint() {
+    let disk = Disk::default();
+    let state = HeldState::new(Arc::<MemoryState>::clone(&disk.state));
+    let on_fatal: OnFatal = Box::new(|failure| panic!("{failure}"));
+    let node = disk.boot_through(Arc::new(state.clone()), on_fatal).await;
+    node.execute(b"x").await;
+    state.hold_writes(true);
+    let write = async {
+        while state.waiting() == 0 {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(node.execute(b"y").await, 2);
+        assert_eq!(state.waiting(), 1, "the checkpoint is still blocked");
+        state.hold_writes(false);
+    };
+    let (checkpointed, ()) = tokio::join!(node.group.checkpoint(), write);
+    checkpointed.unwrap();
+    assert_eq!(Tally::restore(&*disk.state).inner.lock().0, 1, "it has only the first command");
+    node.stop().await;
+    disk.crash();
+    let node = disk.boot().await;
+    assert_eq!(node.execute(b"z").await, 3);
     node.stop().await;
 }
 

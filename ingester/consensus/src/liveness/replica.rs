@@ -61,6 +61,8 @@ struct Term {
     began: Option<Instant>,
     /// The last heartbeat of each follower, and how many entries it knew to be committed.
     followers: BTreeMap<u64, (Instant, u64)>,
+    /// The number of committed entries that each follower had yet to apply at that heartbeat; 0 for an older version.
+    unapplied: BTreeMap<u64, u64>,
     /// When a quorum last responded, to the node or to openraft.
     quorum: Option<Instant>,
     contact: Contact,
@@ -207,6 +209,22 @@ impl ReplicaLiveness {
         }
     }
 
+    /// Records how many committed entries `follower` has yet to apply.
+    pub(super) fn note_unapplied(&self, leader: LeaderId, follower: u64, entries: u64) {
+        if let Some(mut term) = self.term(leader) {
+            term.unapplied.insert(follower, entries);
+        }
+    }
+
+    /// The number of committed entries that `follower` of `leader` has yet to apply; 0 without a heartbeat within the lease.
+    /// Followers send none to a leader whose disk hangs, which must still find a successor.
+    pub(crate) fn unapplied(&self, leader: LeaderId, follower: u64) -> u64 {
+        let Some(term) = self.term(leader) else { return 0 };
+        let heard = term.followers.get(&follower).map(|(at, _)| *at);
+        let entries = term.unapplied.get(&follower).copied();
+        entries.filter(|_| is_within(heard, self.0.lease, Instant::now())).unwrap_or(0)
+    }
+
     /// Whether `leader` was confirmed within the lease, so that no other replica may be elected.
     pub(super) fn has_leader(&self, leader: LeaderId, now: Instant) -> bool {
         self.term(leader).is_some_and(|term| is_within(term.confirmed, self.0.lease, now))
@@ -268,7 +286,9 @@ impl ReplicaLiveness {
         self.set_disconnected(disconnected.map(|(follower, _)| *follower).collect());
         let was_quiescent = self.is_quiescent();
         let Some(mut term) = self.term(view.leader) else { return Decision::default() };
-        term.followers.retain(|known, _| view.followers.iter().any(|(member, _)| member == known));
+        let is_member = |known: &u64| view.followers.iter().any(|(member, _)| member == known);
+        term.followers.retain(|known, _| is_member(known));
+        term.unapplied.retain(|known, _| is_member(known));
         let heard = view.quorum_time(now, |voter| term.followers.get(&voter).map(|(at, _)| *at));
         let acknowledged = view.quorum_time(now, |_| None).or(view.acknowledged);
         term.quorum = term.quorum.max(heard).max(acknowledged);

@@ -29,25 +29,26 @@ use crate::types::{TypeConfig, Vote};
 pub(crate) const INSTALLS_MAX: usize = 2;
 /// Pieces that are read ahead of the network.
 const PIECES_AHEAD: usize = 4;
-/// What a node sends of checkpoints, so that they leave room for what is written meanwhile.
-const BYTES_PER_S: f64 = (64 << 20) as f64;
 
-/// Keeps all checkpoints that a node sends together below [`BYTES_PER_S`]. Clones share the limit.
+/// Limits the rate of all checkpoints that a node sends. Clones share the limit.
 #[derive(Debug, Clone)]
-pub(crate) struct SendRate(Arc<Mutex<Instant>>);
+pub(crate) struct SendRate {
+    bytes_per_second: u64,
+    free_at: Arc<Mutex<Instant>>,
+}
 
 impl SendRate {
     /// A limit of which nothing is used yet.
-    pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Instant::now())))
+    pub(crate) fn new(bytes_per_second: u64) -> Self {
+        Self { bytes_per_second, free_at: Arc::new(Mutex::new(Instant::now())) }
     }
 
     /// Waits until `bytes` may go.
     async fn wait(&self, bytes: usize) {
         let start = {
-            let mut free = self.0.lock();
+            let mut free = self.free_at.lock();
             let start = Instant::now().max(*free);
-            *free = start + Duration::from_secs_f64(bytes as f64 / BYTES_PER_S);
+            *free = start + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
             start
         };
         tokio::time::sleep_until(start).await;
@@ -138,7 +139,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn all_checkpoints_of_a_node_share_one_pace() {
-        let rate = SendRate::new();
+        let rate = SendRate::new(8 * PIECE_BYTES as u64);
         let both = async {
             tokio::join!(send(rate.clone(), 4), send(rate.clone(), 4));
         };

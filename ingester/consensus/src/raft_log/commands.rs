@@ -63,6 +63,11 @@ impl CommandLog for GroupLog {
 }
 
 impl CommandReader {
+    /// The size of the log of all replicas on this node.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        self.0.upgrade().map_or(0, |shared| shared.writer.store().size_bytes())
+    }
+
     /// The vote, as last saved. `None` once the run has released the log, because a later run may have saved another.
     pub(crate) fn saved_vote(&self) -> Option<Vote> {
         GroupLog { shared: self.0.upgrade()? }.vote()

@@ -36,7 +36,7 @@ use super::*;
 use crate::codec::{Applied, encode_applied};
 use crate::group::Group;
 use crate::node::RaftNode;
-use crate::simulation::MemoryLog;
+use crate::simulation::{HeldState, MemoryLog};
 use crate::storage::log::{LogRead as _, LogStore};
 use crate::storage::{OpenError, Storage};
 use crate::testing::{CLUSTER, Journal, Surroundings, journal_key, raft_node};
@@ -58,6 +58,8 @@ struct Node {
     raft: RaftNode,
     surroundings: Arc<Surroundings>,
     disk: Disk,
+    /// The state store of `disk`, which a test can hold or fill.
+    state: HeldState,
 }
 
 /// Three of them. What one knows of the others' addresses, all do.
@@ -85,14 +87,14 @@ impl Node {
         let context = Context::system();
         let server = GrpcServer::bind(address.parse().unwrap(), None, &context).await.unwrap();
         let surroundings = Arc::<Surroundings>::default();
-        let state: Arc<dyn StateStore> = Arc::<MemoryState>::clone(&disk.state);
-        let storage = Storage::for_test(log, state, &context.tasks);
+        let state = HeldState::new(Arc::<MemoryState>::clone(&disk.state));
+        let storage = Storage::for_test(log, Arc::new(state.clone()), &context.tasks);
         let raft = raft_node(node, storage, &surroundings, &context.tasks);
         server.install(mount(axum::Router::new(), raft.service()));
         let id = GroupId { partition: 0, replica: node };
         let restore = |state_id, state| Journal::restore(state_id, state).map_err(OpenError::from);
         let group = raft.open(id, node == 1, restore).await.unwrap();
-        Self { context, server, group, raft, surroundings, disk }
+        Self { context, server, group, raft, surroundings, disk, state }
     }
 
     fn address(&self) -> String {

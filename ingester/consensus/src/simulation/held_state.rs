@@ -23,6 +23,7 @@ pub struct HeldState {
 #[derive(Debug, Default)]
 struct Gate {
     is_closed: bool,
+    holds_writes: bool,
     waiting: usize,
     /// Deletes that still succeed, if not all do.
     deletes: Option<usize>,
@@ -40,6 +41,12 @@ impl HeldState {
     /// Whether scans have to wait from now on.
     pub fn hold(&self, is_closed: bool) {
         self.gate.0.lock().is_closed = is_closed;
+        self.gate.1.notify_all();
+    }
+
+    /// Whether writes have to wait from now on.
+    pub fn hold_writes(&self, holds_writes: bool) {
+        self.gate.0.lock().holds_writes = holds_writes;
         self.gate.1.notify_all();
     }
 
@@ -62,9 +69,17 @@ impl HeldState {
         }));
     }
 
-    /// How many scans wait.
+    /// How many scans and writes wait.
     pub fn waiting(&self) -> usize {
         self.gate.0.lock().waiting
+    }
+
+    fn wait_while(&self, is_held: fn(&Gate) -> bool) {
+        let (gate, opens) = &*self.gate;
+        let mut gate = gate.lock();
+        gate.waiting += 1;
+        opens.wait_while_for(&mut gate, |gate| is_held(gate), HOLD_MAX);
+        gate.waiting -= 1;
     }
 }
 
@@ -74,6 +89,7 @@ impl StateStore for HeldState {
     }
 
     fn write(&self, batch: StateBatch) -> Result<(), StorageError> {
+        self.wait_while(|gate| gate.holds_writes);
         self.inner.write(batch)
     }
 
@@ -93,12 +109,7 @@ impl StateStore for HeldState {
         to: &[u8],
         visit: &mut Visitor<'_>,
     ) -> Result<(), StorageError> {
-        let (gate, opens) = &*self.gate;
-        let mut gate = gate.lock();
-        gate.waiting += 1;
-        opens.wait_while_for(&mut gate, |gate| gate.is_closed, HOLD_MAX);
-        gate.waiting -= 1;
-        drop(gate);
+        self.wait_while(|gate| gate.is_closed);
         self.inner.scan(column, from, to, visit)
     }
 

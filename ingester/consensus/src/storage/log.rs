@@ -116,6 +116,11 @@ pub trait LogRead: Debug + Send + Sync + 'static {
     /// As [`LogRead::read`].
     fn groups(&self) -> Result<Vec<GroupId>, StorageError>;
 
+    /// The approximate size of the entries on disk.
+    fn size_bytes(&self) -> u64 {
+        0
+    }
+
     /// Rewrites the store's files, if it has any, so that none contains a removed entry. Changes no content.
     ///
     /// # Errors

@@ -3,34 +3,35 @@
 //! The raft log's writes are ordered through its WAL, which is buffered and synced by hand. The
 //! state store has no WAL: the raft log replays whatever its last atomic flush does not hold.
 //!
-//! Memory: each database fills a few megabytes before it flushes, and both share one
+//! Memory: each database has a write buffer of limited size, and both share one
 //! block cache that also holds index blocks, so neither grows with what is on disk.
 
 mod log;
 mod repair;
+mod stalls;
 mod state;
 mod tail;
 
 use std::path::Path;
 
 use chassis::open_files::OpenFileLimit;
+use chassis::sizing::MachineDefaults;
 use model::machine::GroupId;
 use model::storage::StorageError;
 use rocksdb::properties::PropName;
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Error,
-    ErrorKind, LogLevel, LruCacheOptions, Options,
+    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Env,
+    Error, ErrorKind, LogLevel, LruCacheOptions, Options,
 };
 // Links the library behind the bindings.
 use rocksdb_unity as _;
 
 pub(crate) use log::{RocksLog, Tolerance};
+pub(crate) use stalls::StallMetrics;
 pub(crate) use state::RocksState;
 
 /// Write buffers grow in such steps, so a column with a few rows takes little of their limit.
 const ARENA_BLOCK_BYTES: usize = 256 << 10;
-/// What both databases together keep of blocks that were read.
-const BLOCK_CACHE_BYTES: usize = 32 << 20;
 /// 16 shards. With RocksDB's 64, the indexes of a few files would fill one.
 const BLOCK_CACHE_SHARD_BITS: i32 = 4;
 /// Size of a block of the state store; most rows take a few hundred bytes.
@@ -49,32 +50,52 @@ const INFO_LOG_FILES: usize = 4;
 /// The operation in errors that prevent opening a database.
 const OPENING: &str = "opening the database";
 
-/// The block cache of a node's two databases.
+/// The block cache of a node's two databases, with their other sizes.
 #[derive(Clone)]
-pub(crate) struct BlockCache(Cache);
+pub(crate) struct BlockCache {
+    cache: Cache,
+    sizes: MachineDefaults,
+}
 
 impl BlockCache {
-    /// An empty cache.
+    /// An empty cache with the sizes of a small machine, for tools and tests.
     pub(crate) fn new() -> Self {
+        Self::sized(MachineDefaults::of(1, 0))
+    }
+
+    /// An empty cache.
+    pub(crate) fn sized(sizes: MachineDefaults) -> Self {
         let mut options = LruCacheOptions::default();
-        options.set_capacity(BLOCK_CACHE_BYTES);
+        options.set_capacity(sizes.block_cache_bytes);
         options.set_num_shard_bits(BLOCK_CACHE_SHARD_BITS);
-        Self(Cache::new_lru_cache_opts(&options))
+        Self { cache: Cache::new_lru_cache_opts(&options), sizes }
     }
 }
 
 impl std::fmt::Debug for BlockCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BlockCache").field("used_bytes", &self.0.get_usage()).finish()
+        f.debug_struct("BlockCache").field("used_bytes", &self.cache.get_usage()).finish()
     }
 }
 
-fn database_options() -> Options {
+/// Provides enough threads for both databases at once, so that the flush of a large checkpoint does not hold up the log.
+fn set_background_jobs(options: &mut Options, sizes: MachineDefaults) {
+    let compactions = i32::try_from(sizes.database_compactions).unwrap_or(1);
+    // Below 8 jobs, RocksDB takes one for flushes, and the others for compactions.
+    options.set_max_background_jobs(1 + compactions);
+    // This is the default environment, whose threads both databases share.
+    if let Ok(mut environment) = Env::new() {
+        environment.set_high_priority_background_threads(2);
+        environment.set_low_priority_background_threads(2 * compactions);
+    }
+}
+
+fn database_options(sizes: MachineDefaults) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_paranoid_checks(true);
-    options.set_max_background_jobs(2);
+    set_background_jobs(&mut options, sizes);
     options.set_max_open_files(OpenFileLimit::current().database_files().cast_signed());
     options.set_log_level(LogLevel::Warn);
     options.set_max_log_file_size(INFO_LOG_BYTES);
@@ -88,7 +109,7 @@ fn database_options() -> Options {
 
 fn column_options(cache: &BlockCache, compression: DBCompressionType) -> Options {
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&cache.0);
+    table.set_block_cache(&cache.cache);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     table.set_block_size(BLOCK_BYTES);

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use consensus::{Checkpointed, Machine};
+use model::machine::PendingCheckpoint;
 use model::storage::{Column, StateBatch, StateStore, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -73,13 +74,13 @@ impl Machine for Records {
         before
     }
 
-    fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
+    fn checkpoint(&self, batch: &mut StateBatch) -> PendingCheckpoint {
         let (changes, map) = (self.changes.lock(), self.map.borrow());
         let state_id = self.state_id.load(Ordering::Relaxed);
         for name in changes.last.keys() {
             batch.put(COLUMN, &key(state_id, name), map[name].as_bytes());
         }
-        Checkpointed(changes.count)
+        Checkpointed(changes.count).into()
     }
 
     fn checkpoint_done(&self, Checkpointed(count): Checkpointed) {

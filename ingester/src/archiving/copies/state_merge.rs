@@ -43,7 +43,7 @@ const LOGGED_UNITS_MAX: usize = 50;
 const UNREAD: &str = "a recovery copy has a newer Alertmanager configuration that cannot be decrypted; restart the nodes \
                       with the original --archive.secrets-key-file, or upload a changed configuration to discard it";
 
-/// What the merges of all orphans have left.
+/// The outcome of merging all orphans.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MergeOutcome {
     /// The names of the orphans that can be deleted once a copy has the current records.
@@ -187,7 +187,7 @@ impl MergeRound<'_> {
         }
         let state = &orphan.stored.state;
         let common = match state.history.end() {
-            // A restore writes the records anew.
+            // A restore rewrites the records.
             _ if orphan.lineage != self.archiver.node.lineage() => None,
             Some(_) => history.last_common_index(&state.history),
             None => released::last_common_index(history, state.taken_ms),

@@ -46,7 +46,7 @@ enum CopiedValue {
     LeftOut,
 }
 
-/// What a copy has and the cluster has lost.
+/// The changes that a copy has and the cluster has lost.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct LostChanges {
     pub(super) changes: Vec<LostChange>,

@@ -26,7 +26,7 @@ impl Overdue {
     }
 }
 
-/// What says how far the archive is behind, in the time of samples.
+/// The figures that show how far the archive is behind, in the time of samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ArchiveLag {
     /// The newest day that the archive has.

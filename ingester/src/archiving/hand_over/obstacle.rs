@@ -1,4 +1,4 @@
-//! What keeps samples from leaving.
+//! The failures that keep samples from being archived.
 
 use std::mem::{Discriminant, discriminant};
 
@@ -22,6 +22,9 @@ pub(super) enum HandOverError {
     /// Closed samples cannot be read, or the meta group has no leader.
     #[error(transparent)]
     Failure(#[from] Failure),
+    /// The file in which series are sorted cannot be read.
+    #[error("a temporary file in the data directory cannot be read: {0}")]
+    SortFile(std::io::Error),
     /// It is not known whether the partition has heard it.
     #[error(transparent)]
     Group(#[from] GroupError),
@@ -73,7 +76,7 @@ impl Obstacle {
         is_new.then(|| self.reason().map(str::to_owned))
     }
 
-    /// What it says.
+    /// The text of the failure.
     pub(super) fn reason(&self) -> Option<&str> {
         self.0.as_ref().map(|(_, text)| text.as_str())
     }

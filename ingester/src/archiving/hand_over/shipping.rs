@@ -1,7 +1,7 @@
 //! Writes shipments: the blocks and chunks of closed samples, as they are stored, into one object of the inbox.
 //!
-//! It works on a thread of its own, a few hundred series at a time, and rests between them. Writes and queries hardly
-//! notice it, and a day has time enough.
+//! It works on a thread of its own, a few hundred series at a time, and rests between them, so that writes and queries
+//! hardly notice it. It stops resting when the archive is behind.
 //!
 //! **If a chunk is damaged**, the shipment fails where other replicas can do without this one: a new one takes its place, with
 //! good copies. Otherwise, as on a node alone, everything else is shipped. Before that the log hears which window has the
@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use archive::hand_over::{PartitionLog, Shipment};
 use archive::inbox::{Inbox, ShipmentObject, ShipmentWriter, ShippedSeries};
@@ -23,21 +24,24 @@ use tracing::{debug, error};
 
 use super::log_of;
 use super::obstacle::HandOverError;
-use super::sorted_series::SortedSeries;
+use super::sorted_series::{SortLimits, SortedSeries};
 use crate::archiving::Archiver;
 use crate::control_plane::quarantine::{RepairPlan, repair_plan};
 use crate::partitions::LocalPartition;
 use crate::planted::{self, Bug};
 
-/// The memory for sorting the series of a shipment. With less, it takes more passes over the head.
+/// The memory for sorting the series of a shipment. With less, they are sorted in shorter runs.
 const SORTED_BYTES_MIN: usize = 7 << 20;
 const SORTED_BYTES_MAX: usize = 150 << 20;
 /// The most series whose chunks are in memory at a time: some megabytes.
 const SERIES_AT_A_TIME: usize = 256;
 /// Resting takes this many times as long as the work.
 const PAUSE_FACTOR: u32 = 3;
+/// A shipment rests until its duration and the archive's lag at its start add up to this. Some lag is normal: a day counts as
+/// due when it is closed, which is before its last shipment.
+const RESTING_LAG_MAX: Duration = Duration::from_hours(1);
 
-/// What a leader has to be sure of. If any of it changes while a shipment is written, samples may be missing in that.
+/// The facts that a leader relies on. If any of them changes while a shipment is written, the shipment may lack samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LeaderView {
     /// The partition's log.
@@ -93,6 +97,8 @@ pub(super) async fn ship(
     let now_ms = archiver.node.context.clock.now_ms();
     let mut shown = archiver.hand_over.begin_shipment(local.id, shipment.day, now_ms);
     let mut writer = inbox.write(shipment)?.with_deletes_version(deletes_version);
+    let lag = Duration::from_millis(archiver.lag().behind_ms().unsigned_abs());
+    let first_began = Instant::now();
     loop {
         let began = Instant::now();
         let pushing = blocking::run(move || {
@@ -114,7 +120,7 @@ pub(super) async fn ship(
         if sent? {
             break;
         }
-        tokio::time::sleep(worked * PAUSE_FACTOR).await;
+        rest(worked, lag + first_began.elapsed()).await;
     }
     // A replica that a recovery has replaced may still have a quorum of its old group.
     if !archiver.confirm_leader(local).await
@@ -130,7 +136,14 @@ pub(super) async fn ship(
         return Err(error);
     }
     let object = writer.finish().await?;
-    debug!(partition, day, bytes = object.bytes, "shipped closed samples to the archive");
+    let label_sets = samples.series.label_sets();
+    debug!(
+        partition,
+        day,
+        bytes = object.bytes,
+        label_sets,
+        "shipped closed samples to the archive"
+    );
     if planted::has(Bug::LeavesBeforeMerge) {
         let Shipment { log: PartitionLog { generation, .. }, day, span, .. } = object.shipment;
         let closed = local.group.machine().closed().days;
@@ -140,6 +153,15 @@ pub(super) async fn ship(
         local.group.execute(early.into()).await?;
     }
     Ok(Some(object))
+}
+
+/// Rests after a batch that took `worked`, unless archiving is too far behind.
+async fn rest(worked: Duration, lag: Duration) {
+    if lag < RESTING_LAG_MAX {
+        tokio::time::sleep(worked * PAUSE_FACTOR).await;
+    } else {
+        tokio::task::yield_now().await;
+    }
 }
 
 /// Has the partition keep what the shipment lacks, and tells people of it once.
@@ -169,11 +191,11 @@ pub(crate) fn is_replaceable(archiver: &Archiver, local: &LocalPartition) -> boo
     plan == Some(RepairPlan::Replace)
 }
 
-/// What cannot be read of a window.
+/// The samples of a window that cannot be read.
 struct UnreadableWindow {
     /// The first series that this is about.
     series: BTreeSet<SeriesRef>,
-    /// What queries of the first one are told.
+    /// The error that queries of the first one get.
     failure: Failure,
 }
 
@@ -199,13 +221,20 @@ struct ClosedSamples {
 impl ClosedSamples {
     fn new(archiver: &Archiver, local: &LocalPartition, shipment: &Shipment, bytes: usize) -> Self {
         let Shipment { day, span, .. } = *shipment;
+        let (_, free_disk_bytes) = archiver.node.gate.free_bytes();
+        let limits = SortLimits {
+            memory_bytes: bytes,
+            directory: archiver.node.config.storage_path.clone().unwrap_or_default(),
+            // The other half is for the samples that arrive meanwhile.
+            disk_bytes: free_disk_bytes / 2,
+        };
         Self {
             head: Arc::clone(local.group.machine()),
             is_replaceable: is_replaceable(archiver, local),
             unreadable: BTreeMap::new(),
             day,
             span,
-            series: SortedSeries::within(day, bytes),
+            series: SortedSeries::new(day, span, limits),
             batch_series: SERIES_AT_A_TIME * (bytes >> 20) / (SORTED_BYTES_MAX >> 20),
             written: 0,
             chunks: Vec::new(),
@@ -249,5 +278,19 @@ impl ClosedSamples {
         }
         self.written += series.len();
         Ok(self.series.is_done())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_shipment_rests_unless_archiving_is_an_hour_behind() {
+        for (lag_minutes, expected_s) in [(0, 3), (59, 3), (60, 0), (600, 0)] {
+            let began = Instant::now();
+            rest(Duration::from_secs(1), Duration::from_mins(lag_minutes)).await;
+            assert_eq!(began.elapsed().as_secs(), expected_s, "{lag_minutes} minutes");
+        }
     }
 }

@@ -141,11 +141,22 @@ async fn take(local: &LocalPartition, meta: &MetaAccess) -> Option<Comparison> {
         return None;
     }
     // A leader that has lost the others hears nothing of what it proposes.
-    let taken = local.group.execute(encode_digest().into());
-    let Ok(Ok(_)) = tokio::time::timeout(COMPARISON_TIMEOUT, taken).await else { return None };
-    let own = local.group.machine().last_digest()?;
+    let own = tokio::time::timeout(COMPARISON_TIMEOUT, take_own(local)).await.ok()??;
     let hashes = collect(local, own, &voters, meta).await;
     Some(Comparison { partition: local.id.0, replicas: voters.len(), hashes })
+}
+
+/// Proposes a digest, and waits until this replica has computed it.
+async fn take_own(local: &LocalPartition) -> Option<StateDigest> {
+    let head = local.group.machine();
+    let before = head.applied();
+    local.group.execute(encode_digest().into()).await.ok()?;
+    loop {
+        if let Some(digest) = head.last_digest().filter(|digest| digest.index > before) {
+            return Some(digest);
+        }
+        jitter::sleep(RETRY).await;
+    }
 }
 
 /// The hashes of the voters that have reached the entry of `own`, by replica.

@@ -269,7 +269,7 @@ mod tests {
             before.apply(0, &command.encode());
         }
         let mut batch = state.batch();
-        before.checkpoint(&mut batch);
+        before.checkpoint(&mut batch).complete(&mut batch).unwrap();
         state.write(batch).unwrap();
         let command = |command: &MetaCommand| Content::Command(command.encode());
         write(&log, META, commands.iter().map(command).collect());

@@ -100,7 +100,7 @@ mod tests {
         let found = MetaCommand::Bootstrap { cluster, placement, level: 1 };
         meta.apply(0, &found.encode());
         let mut batch = state.batch();
-        meta.checkpoint(&mut batch);
+        meta.checkpoint(&mut batch).complete(&mut batch).unwrap();
         state.write(batch).unwrap();
         (log, state)
     }

@@ -8,23 +8,28 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use chassis::{Ticker, blocking};
 use consensus::{GroupError, Storage};
 use model::deletes::DeleteState;
 use model::machine::GroupId;
 use model::storage::{Column, StorageError};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 use super::{LocalDeletes, POLL_INTERVAL, RETRY_INTERVAL};
 use crate::partitions::LocalPartition;
+
+/// How long an erasure waits for replicas that lack log entries. They then need a copy of their partitions.
+const LAGGING_WAIT: Duration = Duration::from_secs(60);
 
 /// The erasure of the deletes that had ended by one version of the list.
 struct Erasure {
     version: u64,
     /// For each replica, an entry by which it had applied that version. Rejected samples are in the log until then.
     entries: BTreeMap<GroupId, u64>,
+    began_at: Instant,
 }
 
 pub(super) async fn run(node: &LocalDeletes, ticker: Ticker) {
@@ -58,8 +63,11 @@ impl Erasure {
         let missed = partitions.iter().filter_map(|it| it.group.machine().missed_deletes_version());
         let ended = list.deletes.iter().filter(|delete| delete.state == DeleteState::Ended);
         let version = ended.filter_map(|delete| delete.ended_version).chain(missed).max()?;
-        (version > node.erased.load(Ordering::Relaxed))
-            .then(|| Self { version, entries: BTreeMap::new() })
+        (version > node.erased.load(Ordering::Relaxed)).then(|| Self {
+            version,
+            entries: BTreeMap::new(),
+            began_at: Instant::now(),
+        })
     }
 
     /// Returns whether it is complete.
@@ -103,7 +111,11 @@ impl Erasure {
             timeout(RETRY_INTERVAL, local.group.checkpoint()).await.unwrap_or(Ok(()))?;
             return Ok(false);
         }
-        local.group.purge_idle().await?;
+        if self.began_at.elapsed() < LAGGING_WAIT {
+            local.group.purge_idle().await?;
+        } else {
+            local.group.purge_upto(entry).await?;
+        }
         let check = move || {
             let mut is_logged = false;
             storage.log().read(id, 0..entry + 1, &mut |_, _| {

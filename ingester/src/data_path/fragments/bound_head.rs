@@ -12,6 +12,7 @@ use promql::run::{BoundFragment, FragmentEnd, FragmentSink};
 use tokio::time::Instant;
 
 use super::job_rt::{JobRt, JobSink};
+use super::ranges::BoundRanges;
 use crate::planted::{self, Bug};
 
 /// What is left of a fragment for one head, and how long it took to find that out.
@@ -24,10 +25,16 @@ pub(super) struct Selected<'a> {
 
 /// A head whose series are sent.
 pub(super) struct BoundHead<'a> {
-    /// `None` when there is nothing to compute.
-    fragment: Option<BoundFragment<'a>>,
+    work: HeadWork<'a>,
     sink: JobSink<'a>,
     took: Duration,
+}
+
+/// What there is to compute for a head.
+enum HeadWork<'a> {
+    Nothing,
+    OnePass(BoundFragment<'a>),
+    Ranges(Box<BoundRanges<'a>>),
 }
 
 impl<'a> BoundHead<'a> {
@@ -36,7 +43,10 @@ impl<'a> BoundHead<'a> {
         let (Selected { partition, remaining, took }, started) = (selected, Instant::now());
         rt.check()?;
         remaining.read_evicted(rt)?;
-        rt.write_roster(remaining)?;
+        let places = rt.range_sizes().places(remaining, rt)?;
+        if places.is_none() {
+            rt.write_roster(|meter| remaining.write_roster(meter))?;
+        }
         let all = planted::has(Bug::CompleteWithoutWhatLeft);
         let complete = if all { TimeRange::ALL } else { remaining.complete() };
         let resume_point = remaining.take_resume_point();
@@ -45,28 +55,42 @@ impl<'a> BoundHead<'a> {
         let catalog = (merge > 0).then_some(CatalogVersion { merge, deletes });
         let mut sink = JobSink { partition: *partition, rt, resume_point, complete, catalog };
         // Without series there is nothing to compute, as when the caller has all steps.
-        let fragment = match remaining.fragment().filter(|_| remaining.has_series()) {
-            Some(fragment) => Some(BoundFragment::bind(fragment, remaining, rt, &mut sink)?),
-            None => sink.roster(SharedRoster::default()).map(|()| None)?,
+        let work = match (remaining.fragment().filter(|_| remaining.series() > 0), places) {
+            (None, _) => sink.roster(SharedRoster::default()).map(|()| HeadWork::Nothing)?,
+            (Some(fragment), None) => {
+                HeadWork::OnePass(BoundFragment::bind(fragment, remaining, rt, &mut sink)?)
+            }
+            (Some(fragment), Some(places)) => {
+                let ranges = remaining.divide(places);
+                HeadWork::Ranges(Box::new(BoundRanges::bind(fragment, ranges, rt, &mut sink)?))
+            }
         };
-        Ok(Self { fragment, sink, took: *took + started.elapsed() })
+        Ok(Self { work, sink, took: *took + started.elapsed() })
     }
 
     /// As [`BoundFragment::result_cells`].
     pub(super) fn result_cells(&self) -> usize {
-        self.fragment.as_ref().map_or(0, BoundFragment::result_cells)
+        match &self.work {
+            HeadWork::Nothing => 0,
+            HeadWork::OnePass(fragment) => fragment.result_cells(),
+            HeadWork::Ranges(ranges) => ranges.result_cells(),
+        }
     }
 
     /// Sends its samples, and its end.
     pub(super) fn run(self) -> Result<(), OpError> {
-        let (Self { fragment, mut sink, took }, started) = (self, Instant::now());
-        let ended = fragment.map(|fragment| fragment.run(&mut sink)).transpose()?;
-        let FragmentEnd { samples_read, counts } = ended.unwrap_or_default();
+        let Self { work, mut sink, took } = self;
+        let started = Instant::now();
+        let FragmentEnd { samples_read, counts } = match work {
+            HeadWork::Nothing => FragmentEnd::default(),
+            HeadWork::OnePass(fragment) => fragment.run(&mut sink)?,
+            HeadWork::Ranges(ranges) => ranges.run(&mut sink)?,
+        };
         sink.send(FragmentMessage::End {
             source: sink.partition.into(),
             samples_read,
             counts,
-            took: (took + started.elapsed()).saturating_sub(sink.rt.waited()),
+            took: sink.rt.busy_time(took + started.elapsed()),
             annotations: sink.rt.take_annotations(),
             store_reads: None,
         })

@@ -6,7 +6,6 @@ use std::time::Duration;
 use arrow_array::RecordBatch;
 use cluster::FragmentMessage;
 use cluster::client::{CatalogVersion, ResumePoint};
-use head::select::RemainingFragment;
 use model::{FailureKind, PartitionId, TimeRange};
 use parking_lot::Mutex;
 use promql::annotation::{Annotation, AnnotationSet};
@@ -16,7 +15,15 @@ use promql::roster::SharedRoster;
 use promql::run::FragmentSink;
 use tokio::time::Instant;
 
+use super::ranges::RangeSizes;
+use super::worker_pool::{CoreShare, WorkerPool};
 use super::{Job, MessageSender};
+
+/// A query's memory limit, divided by this, is available for results that are computed ahead of their turn.
+const AHEAD_MEMORY_RATIO: usize = 8;
+
+/// The limit on results that are computed ahead of their turn, for each core.
+const AHEAD_BYTES_PER_CORE: usize = 16 << 20;
 
 /// What kernels need from this place.
 #[derive(Debug)]
@@ -29,8 +36,12 @@ pub(super) struct JobRt<'a> {
     label_bytes: AtomicUsize,
     /// Whether this thread may wait for the reader.
     may_block: bool,
-    /// How long it has waited.
+    /// How long it has waited, for the reader or for other threads.
     waited: Mutex<Duration>,
+    /// How long other threads have worked on the head.
+    of_other_threads: Mutex<Duration>,
+    /// Present while the head's ranges are computed.
+    share: Mutex<Option<CoreShare>>,
 }
 
 /// Sends one head's results.
@@ -53,12 +64,49 @@ impl<'a> JobRt<'a> {
             label_bytes: 0.into(),
             may_block: true,
             waited: Mutex::default(),
+            of_other_threads: Mutex::default(),
+            share: Mutex::default(),
         }
     }
 
     /// For the caller's task, which is the reader and so must not wait for it. It computes only small results.
     pub(super) fn in_task(job: &'a Job, sender: &'a MessageSender) -> Self {
         Self { may_block: false, ..Self::new(job, sender) }
+    }
+
+    /// A runtime for the same job that collects its annotations separately.
+    pub(super) fn with_own_annotations(&self) -> Self {
+        Self::new(self.job, self.sender)
+    }
+
+    pub(super) const fn range_sizes(&self) -> RangeSizes {
+        self.job.limits.ranges
+    }
+
+    pub(super) const fn pool(&self) -> &WorkerPool {
+        &self.job.limits.pool
+    }
+
+    /// Does `work` with a claim to a share of the node's cores.
+    pub(super) fn sharing_cores<T>(&self, work: impl FnOnce() -> T) -> T {
+        *self.share.lock() = Some(self.pool().share_cores());
+        let outcome = work();
+        *self.share.lock() = None;
+        outcome
+    }
+
+    /// The threads that the head's ranges may have at present, including its worker.
+    pub(super) fn threads_max(&self) -> usize {
+        self.pool().cores_per_share(self.job.limits.workers)
+    }
+
+    /// The bytes that the results of the head's ranges may take ahead of their turn.
+    pub(super) fn ahead_bytes_max(&self) -> usize {
+        let Job { fragment, heads, limits, .. } = self.job;
+        let of_query = fragment.account.remaining().map_or(usize::MAX, |it| it.memory_bytes_max);
+        let of_all_heads = (limits.bytes_max.min(of_query) / AHEAD_MEMORY_RATIO)
+            .min(limits.workers.saturating_mul(AHEAD_BYTES_PER_CORE));
+        of_all_heads / heads.len().min(limits.workers).max(1)
     }
 
     /// What kernels have had to say so far.
@@ -69,17 +117,17 @@ impl<'a> JobRt<'a> {
     /// Writes the labels of the series and charges them, unless only groups matter.
     pub(super) fn write_roster(
         &self,
-        remaining: &mut RemainingFragment<'_>,
+        write: impl FnOnce(&mut Meter<'_>) -> Result<(), OpError>,
     ) -> Result<(), OpError> {
         if self.job.fragment.aggregate.is_none() {
             let mut meter = Meter::new(self);
-            remaining.write_roster(&mut meter)?;
-            self.label_bytes.store(meter.finish()?, Ordering::Relaxed);
+            write(&mut meter)?;
+            self.label_bytes.fetch_add(meter.finish()?, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Waits until a tile of so many bytes may be sent.
+    /// Waits until a tile of this many bytes may be sent.
     fn await_room(&self, bytes: usize) -> Result<(), OpError> {
         let Job { backlog, limits, deadline, .. } = self.job;
         if !self.may_block {
@@ -91,17 +139,29 @@ impl<'a> JobRt<'a> {
         }
         let _place = limits.pool.slot_to_wait()?;
         let started = Instant::now();
+        // Other heads get its cores meanwhile.
+        let had_share = self.share.lock().take().is_some();
         if backlog.put_within(bytes, deadline.saturating_duration_since(started)) {
-            *self.waited.lock() += started.elapsed();
+            *self.share.lock() = had_share.then(|| limits.pool.share_cores());
+            self.count_wait(started.elapsed());
             return Ok(());
         }
         self.check()?;
         Err(gone())
     }
 
-    /// The time spent waiting for the reader. It is not load, so a slow reader causes no split.
-    pub(super) fn waited(&self) -> Duration {
-        *self.waited.lock()
+    pub(super) fn count_wait(&self, time: Duration) {
+        *self.waited.lock() += time;
+    }
+
+    pub(super) fn count_other_thread(&self, time: Duration) {
+        *self.of_other_threads.lock() += time;
+    }
+
+    /// The time that all threads have worked on the head, if its worker took `elapsed`. Waiting is not load, so a slow reader
+    /// causes no split.
+    pub(super) fn busy_time(&self, elapsed: Duration) -> Duration {
+        (elapsed + *self.of_other_threads.lock()).saturating_sub(*self.waited.lock())
     }
 }
 

@@ -1,13 +1,14 @@
 //! Which thread computes which head of a fragment.
 //!
-//! Heads are taken one at a time, so a thread that starts late or is preempted takes fewer. One thread computes all of a
-//! head, and the querier merges heads in a fixed order, so results do not depend on who took which.
+//! Heads are taken one at a time, so a thread that starts late or is preempted takes fewer. The querier merges heads in a
+//! fixed order, so results do not depend on who took which.
 //!
 //! 1. The caller's task takes heads as long as they are small and in memory: waking a worker would take longer.
 //! 2. A worker takes over from the first head that is not. A second one starts on the next head at the same time, because
 //!    selecting is a large part of the work.
 //! 3. More workers join, up to one for each core, once a head suggests that the remaining ones are worth it.
 //! 4. Workers continue with a low [`priority`] once a head suggests that the fragment takes long.
+//! 5. A worker with a large selection starts further threads for its [`ranges`](super::ranges).
 //!
 //! The querier buffers tiles until it knows the series of all heads. So where results are large, a worker takes its
 //! whole share of the heads, and sends their series before it reads any samples. That also lets the querier reject the

@@ -1,5 +1,6 @@
 //! Fragments over several heads.
 
+mod divided;
 mod pruned;
 mod unread;
 
@@ -41,6 +42,7 @@ fn limits() -> QueryLimits {
         bytes_max: 1 << 30,
         timeout: Duration::from_secs(60),
         workers: 2,
+        ranges: RangeSizes::default(),
         pool: WorkerPool::default(),
         memory: ProcessMemory::default(),
     }
@@ -308,7 +310,7 @@ fn a_damaged_file_of_the_store_fails_the_queries_that_need_it_and_is_noted() {
         head.apply(*index, command);
     }
     let mut batch = store.batch();
-    head.checkpoint(&mut batch);
+    head.checkpoint(&mut batch).complete(&mut batch).unwrap();
     store.write(batch).unwrap();
     store.flush().unwrap();
     for entry in std::fs::read_dir(folder.path().join(STATE_FOLDER)).unwrap() {

@@ -10,6 +10,7 @@
 //! one, however many fragments there are and whoever reads them, on this node or on another.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chassis::blocking;
 use model::FailureKind;
@@ -26,14 +27,35 @@ pub(crate) struct WorkerPool {
     waiting: Arc<Semaphore>,
     /// Places of all workers but the first one of each fragment.
     workers: Arc<Semaphore>,
+    /// The heads that are being computed in ranges.
+    shares: Arc<AtomicUsize>,
 }
 
+/// The claim of one such head to a share of the cores.
+#[derive(Debug)]
+pub(super) struct CoreShare(Arc<AtomicUsize>);
+
 impl WorkerPool {
-    /// A pool of which so many may wait. Half of them are first workers at least: a fragment can do without
+    /// A pool of which this many may wait. Half of them are first workers at least: a fragment can do without
     /// the others.
     pub(super) fn new(waiting_max: usize) -> Self {
         let places = |max| Arc::new(Semaphore::new(max));
-        Self { waiting: places(waiting_max), workers: places(waiting_max / 2) }
+        Self {
+            waiting: places(waiting_max),
+            workers: places(waiting_max / 2),
+            shares: Arc::default(),
+        }
+    }
+
+    /// Claims a share of the cores until it is dropped.
+    pub(super) fn share_cores(&self) -> CoreShare {
+        self.shares.fetch_add(1, Ordering::Relaxed);
+        CoreShare(Arc::clone(&self.shares))
+    }
+
+    /// How many of this many `cores` one share is at present.
+    pub(super) fn cores_per_share(&self, cores: usize) -> usize {
+        cores.div_ceil(self.shares.load(Ordering::Relaxed).max(1))
     }
 
     /// A place for another worker of a fragment, for as long as it works, if there is one.
@@ -59,5 +81,11 @@ impl WorkerPool {
 impl Default for WorkerPool {
     fn default() -> Self {
         Self::new(WAITING_MAX)
+    }
+}
+
+impl Drop for CoreShare {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -14,7 +14,8 @@ fn without(partitions: &[usize]) -> Overview {
 async fn the_problem_of_another_node_lasts_until_that_node_says_that_it_is_over() {
     let context = Context::system();
     let problems = &context.problems;
-    let (mut verdict, mut overview) = (Verdict::new(&context), moving());
+    let mut verdict = Verdict::new(&context);
+    let mut overview = moving();
     let kind = ProblemKind::RetentionStuck;
     let (process, message) = (ProblemOverview::node_name(4), "refused".to_owned());
     overview.problems = vec![ProblemOverview { process, kind: kind.name().to_owned(), message }];
@@ -63,7 +64,8 @@ async fn a_cluster_is_a_copy_from_the_refusal_of_its_leases_until_it_holds_them(
 async fn a_copy_notifies_while_all_originals_are_down() {
     let context = Context::system();
     let problems = &context.problems;
-    let (mut verdict, mut overview) = (Verdict::new(&context), without(&[]));
+    let mut verdict = Verdict::new(&context);
+    let mut overview = without(&[]);
     for (restored_nodes, is_muted) in [(vec![], true), (vec![1, 2], false), (vec![1], true)] {
         let archive = overview.archive.get_or_insert_default();
         (archive.copied_nodes, archive.restored_nodes) = (vec![1, 2], restored_nodes);
@@ -91,7 +93,8 @@ async fn a_process_waits_until_its_own_partitions_have_had_a_quorum() {
 #[tokio::test(start_paused = true)]
 async fn the_wait_for_replicas_to_catch_up_is_bounded() {
     for state in [ReplicaState::Lags, ReplicaState::Silent] {
-        let (mut verdict, mut overview) = (Verdict::new(&Context::system()), moving());
+        let mut verdict = Verdict::new(&Context::system());
+        let mut overview = moving();
         overview.partitions[1].replicas[1].state = state;
         for is_waiting in [true, true, false] {
             assert_eq!(verdict.awaited_catch_up(&overview, 1).is_some(), is_waiting);

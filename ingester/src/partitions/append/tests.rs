@@ -140,6 +140,7 @@ async fn start_group(sync_delay: Duration, gate: &Gate, tasks: &Tasks) -> Arc<Gr
     let storage = Storage::for_test(Arc::new(log), Arc::new(MemoryState::default()), tasks);
     let topology = TopologyWatch::new(Topology::default());
     let environment = NodeEnvironment::new(
+        &Config::default().cluster,
         topology,
         gate.clone(),
         MessageMetrics::default(),

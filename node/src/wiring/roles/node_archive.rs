@@ -148,7 +148,7 @@ impl NodeArchive {
     ) {
         let (stored, flags) = (self.retention.clone(), self.flags.clone());
         retention::follow(stored, flags, ingesters.own().cloned(), reloader, context);
-        self.queries.clear_cache_after_purges(context);
+        self.cache.keep_updated(&self.queries, context);
         let Self { process, queries, retention, cache, imports, .. } = self;
         let (clock, ingester) = (Arc::clone(&context.clock), ingesters.own().cloned());
         let users =

@@ -69,7 +69,7 @@ pub(super) async fn start(
     );
     let archive = querier::Archive::default();
     archive.set(cache.reader(&store, Arc::clone(&context.clock)).await);
-    archive.clear_cache_after_purges(&context);
+    cache.keep_updated(&archive, &context);
     info!(archive = %store, "serving queries from the archive, read-only");
     retention.read_from(store);
     let querier = Querier::without_ingesters(settings.querier, &context, archive.clone())?;

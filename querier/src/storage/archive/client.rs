@@ -345,6 +345,10 @@ impl IngesterReader for ArchiveClient {
 
     async fn series(&self, request: SeriesRequest) -> Result<Vec<Labels>, Failure> {
         let recent = or_empty(self.ingesters.as_ref().map(|it| it.series(request.clone()))).await?;
+        // A limited list may have any of the matching series.
+        if request.limit > 0 && recent.len() >= request.limit {
+            return Ok(recent);
+        }
         let Some(archive) = self.snapshot_for_list(&request).await? else { return Ok(recent) };
         let archived = archive.series(&request).await?;
         Ok(sorted_union(recent, archived, request.limit))

@@ -11,13 +11,13 @@ use chassis::memory::ProcessMemory;
 use chassis::{Context, blocking, process};
 use model::{Clock, Failure};
 use prometheus_client::registry::Registry;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::{debug, warn};
 
 use super::{Archive, ArchiveAccess};
 
-/// How often a process with a disk cache checks whether a delete has been purged.
-const PURGE_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+/// How often a process with queries checks a bucket for merges and purged deletes, unless that is idle.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The part of the cache in memory that does not grow with the limit of the process.
 const BASE_BYTES: u64 = 256 << 20;
@@ -48,27 +48,27 @@ impl SelectionLimit for WithinProcess {
 }
 
 impl Archive {
-    /// Starts a task that empties the disk cache after each purge, even if no query reads the archive.
-    pub fn clear_cache_after_purges(&self, context: &Context) {
-        let archive = self.clone();
-        let checking = async move {
-            let mut checked = None;
-            loop {
-                tokio::time::sleep(PURGE_CHECK_INTERVAL).await;
-                let (access, now) = (archive.access.borrow().clone(), Instant::now());
-                let ArchiveAccess::Open(reader) = access else { continue };
-                if checked.is_some_and(|at| reader.store().is_idle_since(at)) {
-                    continue;
-                }
-                match reader.clear_purged().await {
+    /// Updates the caches whenever the archive is opened, and then while its bucket is not idle.
+    async fn update_caches(self) {
+        let mut access = self.access.subscribe();
+        let mut checked = None;
+        loop {
+            let current = access.borrow_and_update().clone();
+            if let ArchiveAccess::Open(reader) = current
+                && checked.is_none_or(|at| !reader.store().is_idle_since(at))
+            {
+                let now = Instant::now();
+                match reader.update_caches().await {
                     Ok(()) => checked = Some(now),
                     Err(failure) => {
-                        debug!(%failure, "failed to check for purged deletes; retrying later");
+                        debug!(%failure, "failed to update the archive's caches; retrying later");
                     }
                 }
             }
-        };
-        context.tasks.spawn_until_stopping("clear-archive-cache", Box::pin(checking));
+            if timeout(UPDATE_INTERVAL, access.changed()).await.is_ok() {
+                checked = None;
+            }
+        }
     }
 }
 
@@ -87,6 +87,15 @@ impl ArchiveCache {
         let usable_bytes = process::usable_memory_bytes().unwrap_or(ASSUMED_MEMORY_BYTES);
         let memory_bytes = cache_bytes(memory_limit_bytes.min(usable_bytes));
         Self { folder, disk_bytes_max, disk: Arc::default(), metrics, memory_bytes, memory }
+    }
+
+    /// Starts a task that [updates](ArchiveReader::update_caches) the caches of `archive`, even if no query reads it. A process
+    /// without queries needs none.
+    pub fn keep_updated(&self, archive: &Archive, context: &Context) {
+        if self.folder.is_some() {
+            let updating = Box::pin(archive.clone().update_caches());
+            context.tasks.spawn_until_stopping("update-archive-cache", updating);
+        }
     }
 
     /// A reader of the archive in `store` that uses this cache.
@@ -131,7 +140,43 @@ fn cache_bytes(memory_limit_bytes: u64) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
+    use ::archive::select::CatalogProgress;
+    use ::archive::store::Activity;
+    use model::Day;
+    use model::clock::ManualClock;
+
+    use super::super::tests::filled_archive::FilledArchive;
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn caches_are_updated_when_the_archive_opens_and_then_unless_it_is_idle() {
+        let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(0));
+        let mut filled = FilledArchive::new(Arc::clone(&clock));
+        filled.merge(Day(1), &[]).await;
+        let activity = Activity::default();
+        let reader =
+            ArchiveReader::new(filled.store.clone().with_activity(&activity), clock, 1 << 20);
+        let has_seen = |merge| {
+            reader.cached_snapshot(CatalogProgress { merge, deletes: 0, day: Day(1) }).is_some()
+        };
+        let archive = Archive::default();
+        let mut updating = pin!(archive.clone().update_caches());
+        let mut run_for = async |time| timeout(time, &mut updating).await.unwrap_err();
+
+        run_for(UPDATE_INTERVAL / 4).await;
+        activity.set_idle(true);
+        archive.set(reader.clone());
+        run_for(UPDATE_INTERVAL / 4).await;
+        assert!(has_seen(1));
+        filled.merge(Day(2), &[]).await;
+        run_for(UPDATE_INTERVAL * 5).await;
+        assert!(has_seen(1) && !has_seen(2));
+        activity.wake();
+        run_for(UPDATE_INTERVAL).await;
+        assert!(has_seen(2));
+    }
 
     #[test]
     fn the_cache_follows_the_memory_limit() {

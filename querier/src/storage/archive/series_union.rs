@@ -6,7 +6,7 @@ use ::archive::raw::compare_series;
 use model::Labels;
 use promql::meter::Meter;
 use promql::op::OpError;
-use promql::roster::{Roster, SharedRoster, labels_bytes, series_index};
+use promql::roster::{Roster, SharedRoster, series_index};
 
 /// All series in the order of the archive, so that what depends on their order does not depend on where they are. Series
 /// are joined by all of their labels, and one may come from several partitions.
@@ -26,7 +26,8 @@ struct SeriesNumbers {
 }
 
 impl SeriesUnion {
-    /// Joins the series with those of `others`. Those of the archive come in its order, each once.
+    /// Joins the `archived` series, which are distinct and in the archive's order, with the series of `others`. The text of their
+    /// labels is not charged here.
     ///
     /// # Errors
     /// When the query may not go on.
@@ -64,7 +65,7 @@ impl SeriesNumbers {
         let mut numbers = HashMap::with_capacity(expected);
         series.reserve_exact(expected - series.len());
         for (number, labels) in series.iter().enumerate() {
-            meter.series(labels_bytes(labels))?;
+            meter.series(size_of::<Labels>())?;
             numbers.insert(labels.clone(), series_index(number));
         }
         Ok(Self { series, numbers })

@@ -3,6 +3,7 @@
 
 mod cached_catalog;
 pub(super) mod filled_archive;
+mod lists;
 mod merged;
 mod refreshed;
 mod tiers;
@@ -320,32 +321,6 @@ async fn the_number_of_partitions_makes_no_difference() {
         let [divided, whole] = sides.ask(|| range(query, -300, 40, STEP)).await;
         assert_eq!(divided, whole, "{query}");
     }
-}
-
-#[tokio::test]
-async fn names_values_and_series_come_from_both_sides() {
-    let history = History::new(3);
-    let mut sides = Sides::new(&history, &history, 2, features(false));
-    sides.hand_over(&history, false).await;
-    let matches = ("match[]", "{__name__=~\".+_total|latency\"}".to_owned());
-    for (start, end) in [(None, None), (Some(-600), Some(600)), (Some(1), Some(600))] {
-        let time = |name, time: Option<i64>| time.map(|time| (name, (MIDNIGHT + time).to_string()));
-        let mut parameters = vec![matches.clone()];
-        parameters.extend(time("start", start).into_iter().chain(time("end", end)));
-        for path in ["/api/v1/series", "/api/v1/labels", "/api/v1/label/__name__/values"] {
-            for limit in ["0", "2"] {
-                let mut parameters = parameters.clone();
-                parameters.push(("limit", limit.to_owned()));
-                let [divided, whole] = sides.ask(|| get(path, &parameters)).await;
-                assert_eq!(divided, whole, "{path} {parameters:?}");
-                let has_gone = text(&whole.1).contains("gone_total");
-                let is_listed = path != "/api/v1/labels" && start != Some(1);
-                assert_eq!(has_gone, is_listed, "{path} {parameters:?}");
-            }
-        }
-    }
-    let [divided, whole] = sides.ask(|| get("/federate", std::slice::from_ref(&matches))).await;
-    assert_eq!(divided, whole);
 }
 
 #[tokio::test]

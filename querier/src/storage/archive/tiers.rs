@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  1. fetch     the partitions' samples, or their rollups and late samples     ─► PartitionInput
-//!  2. plan      a snapshot of the archive, a tier for each day, the series     ─► ReadPlan
-//!  3. execute   scans both inputs and runs the fragment, in shards if large    ─► FragmentStream
+//!  2. plan      a snapshot of the archive, a tier for each day, its files      ─► ReadPlan
+//!  3. execute   selects series and runs the fragment, in shards if large       ─► FragmentStream
 //! ```
 //!
 //! The snapshot is taken after the fetch, so that no sample is missed while it moves to the archive. One that the result cache has
@@ -20,6 +20,7 @@ mod expired;
 mod fetch;
 mod plan;
 mod scan;
+mod selection;
 pub(super) mod shards;
 
 use std::sync::Arc;
@@ -90,10 +91,6 @@ impl FragmentRead<'_> {
         let decided =
             client.decide(&fragment.tenant, fragment.needs(), required, basis.take()).await?;
         let basis = basis.insert(decided);
-        let mut plan = ReadPlan::new(basis, fragment.clone(), fetched, client.resolution).await?;
-        if client.is_bulk {
-            plan.selection.samples.set_bulk();
-        }
-        Ok(plan)
+        ReadPlan::new(basis, fragment.clone(), fetched, client.resolution, client.is_bulk).await
     }
 }

@@ -186,6 +186,7 @@ impl SeriesUnion {
         rest: &SourceAnswer,
         meter: &mut Meter<'_>,
     ) -> Result<Self, OpError> {
+        meter.charge(kept.roster.bytes())?;
         let series = kept.roster.series.clone();
         let archive::SeriesUnion { roster, archived, mut others } =
             archive::SeriesUnion::new(series, [&rest.roster], meter)?;

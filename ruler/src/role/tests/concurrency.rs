@@ -29,7 +29,7 @@ async fn concurrent_writes(kind: &str, text: &str) -> usize {
 #[tokio::test(start_paused = true)]
 async fn a_limited_number_of_rules_wait_for_their_writes_without_delaying_others() {
     // The regular turns, and those for fast rules.
-    let expected = PENDING_RESULTS_MAX + 2 * Config::default().evaluations_max;
+    let expected = PENDING_RESULTS_MAX + 2 * Config::default().evaluations();
     assert_eq!(concurrent_writes("record", "rule").await, expected);
     assert_eq!(concurrent_writes("alert", "firing").await, expected);
 }

@@ -115,3 +115,55 @@ async fn an_erasure_deletes_garbage_at_once_and_no_older_file_is_committed_after
     let late = commit(&store, &table, &change(&["stray"], &[])).await.unwrap_err();
     assert_eq!(id(late), "err-varve-archive-conflict");
 }
+
+/// A table with one file, whose other counted files were just removed.
+async fn table_with_counted_files(store: &Arc<TestStore>, files: usize) -> DeltaTable {
+    let table = table(store);
+    commit(store, &table, &change(&["live", "removed"], &[])).await.unwrap();
+    let snapshot = commit(store, &table, &change(&[], &["removed"])).await.unwrap();
+    let mut snapshot = TableSnapshot::clone(&snapshot);
+    let removed_ms = snapshot.removed[&file("removed").path];
+    let paths = (2..files).map(|number| Path::from(format!("{number}.parquet")));
+    snapshot.removed.extend(paths.map(|path| (path, removed_ms)));
+    table.write_checkpoint(&snapshot).await.unwrap();
+    table
+}
+
+#[test]
+fn a_full_table_has_its_own_retryable_error() {
+    let source = Contradiction::TooManyFiles { files: 100_001 }.into();
+    let failure = Failure::from(DeltaError::Refused { table: "tenants/a/raw".into(), source });
+    assert_eq!(failure.id, "err-varve-archive-table-full");
+    assert!(failure.is_retryable());
+    for part in ["tenants/a/raw", "the limit is 100000", "shorten the retention"] {
+        assert!(failure.to_string().contains(part), "{failure}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_full_table_accepts_files_a_day_after_others_were_removed() {
+    let store = Arc::new(TestStore::default());
+    let table = table_with_counted_files(&store, TableSnapshot::FILES_MAX).await;
+    store.advance(23 * HOUR);
+    table.clean_up().await.unwrap();
+    let refused = commit(&store, &table, &change(&["early"], &[])).await.unwrap_err();
+    store.advance(2 * HOUR);
+    table.clean_up().await.unwrap();
+    let snapshot = commit(&store, &table, &change(&["new"], &[])).await.unwrap();
+    assert_eq!(id(refused), "err-varve-archive-table-full");
+    assert_eq!(names(&snapshot), ["live", "new"]);
+    assert_eq!(snapshot.counted_files(), 2);
+    assert_eq!(snapshot.version(), 3, "only the second clean-up commits");
+}
+
+#[tokio::test]
+async fn the_clean_up_does_not_commit_to_a_table_that_is_far_from_full() {
+    let store = Arc::new(TestStore::default());
+    let table = table_with_counted_files(&store, 10).await;
+    store.advance(25 * HOUR);
+    table.clean_up().await.unwrap();
+    let snapshot = table.snapshot().await.unwrap().unwrap();
+    assert_eq!(snapshot.version(), 1);
+    assert_eq!(snapshot.counted_files(), 10);
+}

@@ -51,7 +51,10 @@ pub(super) struct DeltaCursor<'a> {
 
 impl Deltas {
     /// The first `len` integers of a page; `None` if it is malformed or has fewer.
-    pub(super) fn parse(page: &[u8], len: usize) -> Option<Self> {
+    ///
+    /// The first `unread` differences are not added up. If there are any, their integers cannot be read, and the others only after
+    /// [`Self::anchor`].
+    pub(super) fn parse(page: &[u8], unread: usize, len: usize) -> Option<Self> {
         if len == 0 {
             return Some(Self::default());
         }
@@ -80,7 +83,9 @@ impl Deltas {
                 }
                 let offset = offset_of(rest)?;
                 let mut segment = Segment { first, min_delta, offset, width, may_fall: false };
-                (first, segment.may_fall) = segment.survey(&packed, decoded);
+                if (segments.len() + 1) * size > unread {
+                    (first, segment.may_fall) = segment.survey(&packed, decoded);
+                }
                 segments.push(segment);
                 rest = rest.get(size / 8 * usize::from(width)..).unwrap_or_default();
             }
@@ -89,6 +94,12 @@ impl Deltas {
         let offset = offset_of(rest)?;
         segments.push(Segment { first, min_delta: 0, offset, width: 0, may_fall: false });
         Some(Self { packed, segments, shift: size.ilog2(), skipped: 0, len })
+    }
+
+    /// Adds the same number to all integers, so that the one at `position` becomes `integer`.
+    pub(super) fn anchor(&mut self, position: usize, integer: i64) {
+        let difference = integer.wrapping_sub(self.cursor().get(position));
+        self.segments.iter_mut().for_each(|it| it.first = it.first.wrapping_add(difference));
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -316,7 +327,7 @@ mod tests {
             end in 0..130_usize,
         ) {
             let zigzag = u8::try_from((slope << 1) ^ (slope >> 63)).unwrap();
-            let list = Deltas::parse(&[128, 1, 4, 129, 1, 9, zigzag, 0, 0, 0, 0], 129).unwrap();
+            let list = Deltas::parse(&[128, 1, 4, 129, 1, 9, zigzag, 0, 0, 0, 0], 0, 129).unwrap();
             let (scale, end) = (Scale { mul: 3, div: 10.0 }, end.max(start));
             let line = (start..end).map(|at| scale.value(-5 + slope * at as i64));
             let (expected, mut values, mut sliced) = (line.collect::<Vec<_>>(), vec![], vec![]);
@@ -333,11 +344,17 @@ mod tests {
             len in 1..128_usize,
         ) {
             let page = [&[128, 1, 4, 127, 9, 3], &widths[..], &packed].concat();
-            if let Some(list) = Deltas::parse(&page, len) {
+            if let Some(list) = Deltas::parse(&page, 0, len) {
                 let (mut all, mut tail) = (vec![], vec![]);
                 list.append_to(0..len, &mut all);
                 list.slice(len / 2..len).append_to(0..len - len / 2, &mut tail);
                 prop_assert_eq!((all[0], &all[len / 2..]), (-5, &tail[..]));
+
+                let mut anchored = Deltas::parse(&page, len / 2, len).unwrap();
+                anchored.anchor(len / 2, tail[0]);
+                all.clear();
+                anchored.append_to(len / 2..len, &mut all);
+                prop_assert_eq!(all, tail);
             }
         }
     }

@@ -48,6 +48,8 @@ pub(super) struct ColumnCells {
     is_zstd: bool,
     later_rows: IntoIter<Range<usize>>,
     page: OpenPage,
+    /// See [`Self::skip_earlier_rows`].
+    skips_earlier_rows: bool,
 }
 
 #[derive(Default)]
@@ -55,6 +57,8 @@ struct OpenPage {
     rows: Range<usize>,
     layout: RowLayout,
     numbers: PageNumbers,
+    /// Whether the page's integers are only right relative to each other, because those of earlier rows were not added up.
+    needs_anchor: bool,
 }
 
 /// The encoded numbers of a page. It has at least as many as its layout refers to.
@@ -150,6 +154,7 @@ impl<'a> ChosenPages<'a> {
             is_zstd,
             later_rows: self.rows.into_iter(),
             page: OpenPage::default(),
+            skips_earlier_rows: false,
         })
     }
 }
@@ -160,6 +165,25 @@ pub(super) fn is_named(column: &ColumnChunkMetaData, name: &str) -> bool {
 }
 
 impl ColumnCells {
+    /// Leaves out the differences of the rows before the first one that is read of a page. The caller must know each row's
+    /// first integer, and pass it to [`Self::anchor`] when [`Self::needs_anchor`].
+    pub(super) const fn skip_earlier_rows(&mut self) {
+        self.skips_earlier_rows = true;
+    }
+
+    pub(super) const fn needs_anchor(&self) -> bool {
+        self.page.needs_anchor
+    }
+
+    /// Corrects the open page by the `first` integer of a row; `None` if the row is empty.
+    pub(super) fn anchor(&mut self, row: usize, first: i64) -> Option<()> {
+        let position = self.positions(row).next()?;
+        let PageNumbers::Deltas(integers) = &mut self.page.numbers else { return None };
+        integers.anchor(position, first);
+        self.page.needs_anchor = false;
+        Some(())
+    }
+
     /// Moves on to the page with the next chosen row. Pages before it are not decompressed.
     pub(super) fn seek(&mut self, row: usize) -> Result<()> {
         while self.later_rows.as_slice().first().is_some_and(|rows| rows.end <= row) {
@@ -168,10 +192,13 @@ impl ColumnCells {
         }
         while !self.page.rows.contains(&row) {
             let next = self.pages.get_next_page()?.zip(self.later_rows.next());
-            self.page = next.and_then(|(page, rows)| self.parse(page, rows)).ok_or_else(|| {
-                let column = self.column.path();
-                ParquetError::General(format!("the page of {column} with row {row} is malformed"))
-            })?;
+            self.page =
+                next.and_then(|(page, rows)| self.parse(page, rows, row)).ok_or_else(|| {
+                    let column = self.column.path();
+                    ParquetError::General(format!(
+                        "the page of {column} with row {row} is malformed"
+                    ))
+                })?;
         }
         Ok(())
     }
@@ -264,7 +291,8 @@ impl ColumnCells {
         self.page.layout.positions(row - self.page.rows.start)
     }
 
-    fn parse(&self, page: Page, rows: Range<usize>) -> Option<OpenPage> {
+    /// Opens a page with these `rows`, of which `row` is read first.
+    fn parse(&self, page: Page, rows: Range<usize>, row: usize) -> Option<OpenPage> {
         let Page::DataPage { buf, num_values, encoding, .. } = page else { return None };
         let page = if self.is_zstd { decompress(&buf)? } else { buf };
         let max = MaxLevels {
@@ -274,17 +302,19 @@ impl ColumnCells {
         let mut rest = &page[..];
         let layout = RowLayout::take(&mut rest, max, num_values as usize, rows.len())?;
         let count = layout.numbers();
+        let skips = self.skips_earlier_rows && rows.contains(&row);
+        let unread = if skips { layout.positions(row - rows.start).start } else { 0 };
         let of_bits = |bits: usize| (count * bits <= rest.len() * 8).then(|| page.slice_ref(rest));
         let numbers = match (encoding, self.column.physical_type()) {
             (Encoding::DELTA_BINARY_PACKED, Type::INT32 | Type::INT64) => {
-                PageNumbers::Deltas(Deltas::parse(rest, count)?)
+                PageNumbers::Deltas(Deltas::parse(rest, unread, count)?)
             }
             (Encoding::BYTE_STREAM_SPLIT, Type::DOUBLE) => PageNumbers::SplitFloats(of_bits(64)?),
             (Encoding::PLAIN, Type::INT32) => PageNumbers::PlainIntegers(of_bits(32)?),
             (Encoding::PLAIN, Type::BOOLEAN) => PageNumbers::Booleans(of_bits(1)?),
             _ => return None,
         };
-        Some(OpenPage { rows, layout, numbers })
+        Some(OpenPage { rows, layout, numbers, needs_anchor: unread > 0 })
     }
 }
 

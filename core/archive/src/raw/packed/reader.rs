@@ -16,6 +16,9 @@ use super::{PackedRow, PackedTimes, PackedValues};
 const COLUMNS: [&str; 10] =
     ["start", "step_ms", "n", "times", "stale", "starts", "mul", "div", "ints", "floats"];
 
+/// The position of `times` in [`COLUMNS`].
+const TIMES: usize = 3;
+
 /// The compressed pages of chosen rows.
 pub(crate) struct FetchedRows {
     file: Arc<str>,
@@ -40,7 +43,9 @@ impl TableFile {
         rows: &[Range<usize>],
     ) -> Result<FetchedRows, FileError> {
         let file = Arc::clone(self.name());
-        let columns = self.fetch_pages(row_group, &COLUMNS, rows).await?;
+        let mut columns = self.fetch_pages(row_group, &COLUMNS, rows).await?;
+        // The column `start` has the first timestamp of each row.
+        columns[TIMES].skip_earlier_rows();
         Ok(FetchedRows { file, columns, previous: PreviousTimes::default() })
     }
 
@@ -74,18 +79,29 @@ impl FetchedRows {
         };
         step_ms.seek(row)?;
         mul.seek(row)?;
-        let times = if step_ms.has_integer(row) { start } else { times };
+        let is_regular = step_ms.has_integer(row);
+        if !is_regular {
+            times.seek(row)?;
+        }
+        if is_regular || times.needs_anchor() {
+            start.seek(row)?;
+        }
         let values = if mul.has_integer(row) { ints } else { floats };
-        [times, n, stale, starts, div, values].into_iter().try_for_each(|it| it.seek(row))
+        [n, stale, starts, div, values].into_iter().try_for_each(|it| it.seek(row))
     }
 
     fn assemble(&mut self, row: usize) -> Option<PackedRow> {
         let [start, step_ms, n, times, stale, starts, mul, div, ints, floats] =
-            self.columns.first_chunk()?;
+            self.columns.first_chunk_mut()?;
         let count = usize::try_from(n.integer(row)?).ok().filter(|n| *n <= ROW_NUMBERS_MAX)?;
         let times = match step_ms.integer(row) {
             Some(step_ms) => regular(start.integer(row)?, step_ms, count)?,
-            None => listed(times.integers(row).filter(|it| it.len() == count)?)?,
+            None => {
+                if times.needs_anchor() {
+                    times.anchor(row, start.integer(row)?)?;
+                }
+                listed(times.integers(row).filter(|it| it.len() == count)?)?
+            }
         };
         let values = match mul.integer(row) {
             Some(mul) => {

@@ -20,6 +20,7 @@ use super::super::row_groups::{RowGroup, Wanted};
 use super::super::samples::PartSamples;
 use super::super::selection::Selection;
 use super::super::series_index::SeriesIndex;
+use super::super::series_range::SeriesRange;
 use super::super::snapshot::ArchiveSnapshot;
 use super::super::tier_days::TierDays;
 use super::{Cover, Stretch, by_tier, sort, tables_of};
@@ -37,6 +38,15 @@ pub(super) struct DeleteEdges {
     pub(super) cover: Cover,
     /// The position of the first row group that is read for this purpose.
     pub(super) first_group: usize,
+}
+
+/// The selection whose edges are searched.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct EdgeSearch<'a> {
+    pub(super) tenant: &'a TenantId,
+    pub(super) matchers: &'a [Matcher],
+    pub(super) cover: &'a [Stretch],
+    pub(super) series: &'a SeriesRange,
 }
 
 /// What finer tiers have of the edges of one series.
@@ -68,15 +78,14 @@ impl Stretch {
 }
 
 impl ArchiveSnapshot {
-    /// Adds the rows for the edges in `cover` to a selection and its `groups`.
+    /// Adds the rows at the edges of deletes to the selection `found`, and their row groups to `groups`.
     pub(super) async fn select_edges(
         &self,
-        tenant: &TenantId,
-        matchers: &[Matcher],
-        cover: &[Stretch],
+        search: EdgeSearch<'_>,
         found: Selection,
         groups: &mut Vec<RowGroup>,
     ) -> Result<(Selection, DeleteEdges), Failure> {
+        let EdgeSearch { tenant, matchers, cover, series } = search;
         let days = self.tier_days(tenant, matchers).await?;
         let (mut windows, mut finer) = (BTreeMap::new(), BTreeMap::new());
         for delete in found.matching_deletes() {
@@ -89,7 +98,8 @@ impl ArchiveSnapshot {
             let matcher_sets = &sets.iter().map(Vec::as_slice).collect::<Vec<_>>();
             let tables = &tables_of(&finer_cover(&own, &days));
             let wanted = Wanted { tenant, matcher_sets, tables };
-            for group in self.shared.row_groups(&self.archived, wanted).await? {
+            let of_delete = self.shared.row_groups(&self.archived, wanted).await?;
+            for group in of_delete.into_iter().filter(|group| series.may_overlap(group)) {
                 let key = (group.days.start_ms, Arc::clone(group.file.name()), group.number);
                 finer.entry(key).or_insert_with(|| (group, Vec::new())).1.extend_from_slice(&sets);
             }
@@ -100,7 +110,7 @@ impl ArchiveSnapshot {
         let add = move |found: &mut Selection, group: usize, index: &SeriesIndex| {
             found.add_to_known(first_group + group, index, index.find_any(&sets[group]))
         };
-        let found = self.shared.look_at_series(&finer, &[matchers], found, add).await?;
+        let found = self.shared.look_at_series(&finer, series, &[matchers], found, add).await?;
         groups.extend(finer);
         Ok((found, DeleteEdges { cover: finer_cover(&windows, &days), windows, first_group }))
     }

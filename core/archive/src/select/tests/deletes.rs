@@ -24,7 +24,7 @@ async fn change(world: &World, change: DeleteChange) -> u64 {
     id
 }
 
-async fn hide(world: &World, selector: Vec<Matcher>, range: TimeRange) -> u64 {
+pub(super) async fn hide(world: &World, selector: Vec<Matcher>, range: TimeRange) -> u64 {
     let delete = Delete::new(world.tenant.clone(), vec![selector], range);
     change(world, DeleteChange::Add(Arc::new(Delete { purge_at_ms: i64::MAX, ..delete }))).await
 }
@@ -211,7 +211,7 @@ async fn no_cache_outlives_a_purge() {
     let version =
         async || reader.snapshot().await.unwrap().version(&world.tenant, FIRST_DAY).await.unwrap();
     let has_blocks = async || {
-        reader.clear_purged().await.unwrap();
+        reader.update_caches().await.unwrap();
         std::fs::metadata(folder.path().join("blocks")).unwrap().len() > 0
     };
     let before = version().await;

@@ -7,8 +7,7 @@ use model::deletes::DeletedRanges;
 use model::{TenantId, TimeRange};
 use promql::source::{SampleBlock, SampleScan};
 
-use super::{DECODED_SAMPLES, HeadScan, ScanSnapshot, SelectedSeries};
-use crate::blocks::MetricHashes;
+use super::{DECODED_SAMPLES, HeadScan, HeadSelection, ScanSnapshot, SelectedSeries};
 use crate::deletes::{RangeCache, TenantDeletes, window_range};
 use crate::sealed_chunks::window_hour;
 use crate::state::State;
@@ -22,6 +21,16 @@ pub(super) struct ScanDeletes {
     pub(super) ranges: HashMap<u32, Arc<DeletedRanges>>,
     /// The series that lose all of it.
     omitted: Vec<u32>,
+}
+
+impl ScanDeletes {
+    /// Makes room for more series, if any delete applies.
+    pub(super) fn reserve(&mut self, series: usize) {
+        if self.open.is_some() {
+            self.ranges.reserve(series);
+            self.omitted.reserve(series);
+        }
+    }
 }
 
 impl ScanSnapshot {
@@ -52,6 +61,13 @@ impl ScanSnapshot {
         true
     }
 
+    /// As [`ScanSnapshot::filter`], for series in memory.
+    pub(super) fn filter_in_memory(&mut self, state: &State, series: &mut Vec<SelectedSeries>) {
+        let Some(open) = self.deletes.open.clone() else { return };
+        let mut cache = open.cache(state);
+        series.retain_mut(|found| self.filter(found, None, &mut cache));
+    }
+
     /// As [`ScanSnapshot::filter`], for an evicted series.
     pub(super) fn filter_evicted(
         &mut self,
@@ -64,22 +80,11 @@ impl ScanSnapshot {
     }
 }
 
-impl HeadScan<'_> {
-    /// Omits what the deletes of `tenant` hide. Called under the lock under which the scan began.
-    pub(crate) fn hide_deleted(&mut self, state: &State, tenant: &TenantId) {
-        let Self { snapshot, series, .. } = self;
-        let Some(open) = state.deletes.within(tenant, snapshot.range) else { return };
-        snapshot.deletes.open = Some(Arc::clone(open));
-        let (mut cache, mut hashes) = (open.cache(state), MetricHashes::default());
-        series.retain_mut(|found| {
-            let had_newest = found.newest_is_float;
-            let stays = snapshot.filter(found, None, &mut cache);
-            if had_newest != found.newest_is_float {
-                // Its blocks may be needed now.
-                found.metric = hashes.of(&state.index, state.pages.pairs(found.series));
-            }
-            stays
-        });
+impl HeadSelection<'_> {
+    /// Omits what the deletes of `tenant` hide. Comes before any series is added, with the state of the selection's instant.
+    pub(crate) fn hiding_deleted(mut self, state: &State, tenant: &TenantId) -> Self {
+        self.snapshot.deletes.open = state.deletes.within(tenant, self.snapshot.range).cloned();
+        self
     }
 
     /// The series that deletes leave without samples, ascending. As without deletes, gaps are not detected.
@@ -95,12 +100,13 @@ impl HeadScan<'_> {
             window_hour(last.end_ms) == found.first_hour
         });
         let (mut has_samples, mut block) = (vec![false; series.len()], SampleBlock::default());
+        let mut scan = HeadScan::of(self);
         // What cannot be read stays hidden. The scan has recorded the damage.
-        while matches!(self.next(DECODED_SAMPLES, &mut block), Ok(true)) {
+        while matches!(scan.next(DECODED_SAMPLES, &mut block), Ok(true)) {
             block.series.iter().for_each(|at| has_samples[*at as usize] = true);
         }
         hidden.extend(
-            self.series.iter().zip(has_samples).filter(|(_, has)| !has).map(|(it, _)| it.series),
+            scan.series().iter().zip(has_samples).filter(|(_, has)| !has).map(|(it, _)| it.series),
         );
         hidden.sort_unstable();
         hidden

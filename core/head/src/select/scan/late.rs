@@ -8,7 +8,7 @@ use crate::start_timestamps::start_at;
 use crate::state::State;
 
 /// Copies the late samples and start timestamps of the selected series.
-pub(super) fn late_of(
+pub(crate) fn late_of(
     state: &State,
     series: &[SelectedSeries],
     needs_starts: bool,

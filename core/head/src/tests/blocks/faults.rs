@@ -157,9 +157,8 @@ fn only_a_readmission_waits_for_the_deletion_of_dropped_windows() {
     let mut rig = checkpointed(&scrapes([0], 0..20));
     rig.write(&scrapes([0], 500..501));
     rig.apply(encode_retention(BASE_MS + WINDOW_MS));
-    let (head, mut batch) = (Arc::clone(&rig.head), rig.store.batch());
-    let checkpoint = head.checkpoint(&mut batch);
-    rig.store.write(batch).unwrap();
+    let head = Arc::clone(&rig.head);
+    let checkpoint = write_checkpoint(&head);
     std::thread::scope(|scope| {
         let rig = &mut rig;
         head.finish_checkpoint(checkpoint, move || {

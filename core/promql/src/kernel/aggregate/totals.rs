@@ -39,6 +39,14 @@ impl Totals {
         Self { group_count, grid_steps, groups: vec![], incompatible: HashMap::new() }
     }
 
+    /// Raises the number of groups.
+    pub(super) fn set_group_count(&mut self, group_count: usize) {
+        self.group_count = group_count;
+        if !self.groups.is_empty() {
+            self.groups.resize_with(group_count, || None);
+        }
+    }
+
     /// Whether no group has had a histogram.
     pub(super) const fn is_empty(&self) -> bool {
         self.groups.is_empty()

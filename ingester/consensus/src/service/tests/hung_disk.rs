@@ -1,4 +1,4 @@
-//! A leader whose follower is connected, but completes no sync.
+//! Replicas that are connected, but complete no sync.
 
 use model::storage::StorageError;
 use parking_lot::Condvar;
@@ -19,6 +19,17 @@ struct Pair {
     leader: Node,
     follower: Node,
     log: Arc<HangingLog>,
+}
+
+impl HangingLog {
+    fn of(disk: &Disk) -> Arc<Self> {
+        Arc::new(Self { inner: disk.log(), hangs: Mutex::default(), resumed: Condvar::new() })
+    }
+
+    fn resume(&self) {
+        *self.hangs.lock() = false;
+        self.resumed.notify_all();
+    }
 }
 
 impl LogLayer for HangingLog {
@@ -49,9 +60,7 @@ impl Pair {
     /// Two nodes that know each other, before the second is a member.
     async fn start() -> Self {
         let disk = Disk::default();
-        let log =
-            HangingLog { inner: disk.log(), hangs: Mutex::default(), resumed: Condvar::new() };
-        let log = Arc::new(log);
+        let log = HangingLog::of(&disk);
         let leader = Node::start(1).await;
         let follower =
             Node::start_through(Arc::<HangingLog>::clone(&log), disk, 2, "127.0.0.1:0").await;
@@ -75,8 +84,7 @@ impl Pair {
     }
 
     async fn stop(self) {
-        *self.log.hangs.lock() = false;
-        self.log.resumed.notify_all();
+        self.log.resume();
         self.leader.stop().await;
         self.follower.stop().await;
     }
@@ -114,4 +122,30 @@ async fn the_follower_answers_heartbeats_while_it_installs_a_snapshot() {
     assert_eq!(answer, Some(Answer::Heartbeat(message::put_appended(&Ok(None)))));
     assert_eq!(pair.follower.commands(), "", "the installation has not ended");
     pair.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_leader_whose_disk_hangs_still_finds_that_its_followers_have_caught_up() {
+    /// Followers send their last heartbeat to such a leader after 1.5 s.
+    const HANG_TIME: Duration = Duration::from_secs(3);
+    let disk = Disk::default();
+    let log = HangingLog::of(&disk);
+    let first = Node::start_through(Arc::<HangingLog>::clone(&log), disk, 1, "127.0.0.1:0").await;
+    let trio = Trio::of(vec![first, Node::start(2).await, Node::start(3).await]).await;
+    let leader = &trio.nodes[0].group;
+    *log.hangs.lock() = true;
+    let hung_at = Instant::now();
+    let mut commands = "a".to_owned();
+    // A busy machine may cause an election, after which the hung replica needs no successor.
+    while hung_at.elapsed() < HANG_TIME && leader.propose(Bytes::from_static(b"x")).await.is_ok() {
+        commands.push('x');
+        until("the entry is applied", || trio.nodes[1].commands() == commands || !leader.leads())
+            .await;
+    }
+    let has_successors = || (2..=3).all(|replica| leader.is_caught_up(replica));
+    until("both have caught up", || has_successors() || !leader.leads()).await;
+    assert!(hung_at.elapsed() < SOON, "the disk no longer hangs");
+    log.resume();
+    trio.stop().await;
 }

@@ -56,3 +56,24 @@ async fn a_new_leader_takes_a_change_of_members_before_it_has_committed_anything
     trio.nodes[1].group.add_learner(4, 4).await.unwrap();
     trio.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_follower_that_has_received_the_log_has_not_caught_up_until_it_has_applied_it() {
+    let trio = Trio::form().await;
+    let leader = &trio.leader().await.group;
+    let follower = &trio.nodes.iter().find(|node| !node.group.leads()).unwrap().group;
+    let replica = follower.id().replica;
+    let held = follower.machine().slow.lock().await;
+    trio.propose("slow").await;
+    let mut last = None;
+    for _ in 0..1_100 {
+        last = Some(leader.propose(Bytes::from_static(b"x")).await.unwrap());
+    }
+    last.unwrap().reply().await.unwrap();
+    until("it has received the log", || !leader.lagging().contains(&replica)).await;
+    until("its heartbeat shows the backlog", || !leader.is_caught_up(replica)).await;
+    drop(held);
+    until("it has applied the log", || leader.is_caught_up(replica)).await;
+    trio.stop().await;
+}

@@ -16,7 +16,9 @@ use std::path::Path;
 use model::machine::GroupId;
 use model::storage::StorageError;
 use parking_lot::Mutex;
-use rocksdb::properties::MIN_LOG_NUMBER_TO_KEEP;
+use rocksdb::properties::{
+    CUR_SIZE_ALL_MEM_TABLES, MIN_LOG_NUMBER_TO_KEEP, PropName, TOTAL_SST_FILES_SIZE,
+};
 use rocksdb::{
     ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, FlushOptions, Options,
     ReadOptions, WriteBatch, WriteOptions,
@@ -25,7 +27,8 @@ use rocksdb::{
 use super::repair::{CopiedLog, gone_on, leave_out_damaged};
 use super::tail::{DamagedWal, TornTail};
 use super::{
-    BlockCache, column, column_options, database_options, entry_error, io_error, open, replay_error,
+    BlockCache, column, column_options, database_options, entry_error, io_error, open, property,
+    replay_error,
 };
 use crate::storage::keys;
 use crate::storage::log::{EntryVisitor, LogOp, LogRead, LogStore, Mark};
@@ -33,6 +36,8 @@ use reclaim::LogUsage;
 
 const ENTRIES: &str = "log";
 const MARKS: &str = "marks";
+/// The library has no constant for this property.
+const BLOB_BYTES: &str = "rocksdb.total-blob-file-size";
 /// What WALs hold beyond this is flushed, and they are deleted.
 const WAL_BYTES_MAX: u64 = 32 << 20;
 /// Entries are seldom read from a write buffer, so it is small. More than two are in use only while the disk is slow.
@@ -59,7 +64,7 @@ pub(crate) enum Tolerance {
 /// Entries and marks in a database with a WAL.
 #[derive(Debug)]
 pub(crate) struct RocksLog {
-    database: DB,
+    pub(super) database: DB,
     torn: Option<TornTail>,
     usage: Mutex<LogUsage>,
     /// What it is in, unless that is the node's own folder. Goes after the database.
@@ -190,6 +195,14 @@ impl RocksLog {
 }
 
 impl LogRead for RocksLog {
+    fn size_bytes(&self) -> u64 {
+        let entries = column(&self.database, ENTRIES);
+        let blobs = self.database.property_int_value_cf(entries, BLOB_BYTES).ok().flatten();
+        let size = |name: &PropName| property(&self.database, ENTRIES, name);
+        // The WAL holds the same as the memtables.
+        blobs.unwrap_or(0) + size(TOTAL_SST_FILES_SIZE) + size(CUR_SIZE_ALL_MEM_TABLES)
+    }
+
     fn read(
         &self,
         group: GroupId,
@@ -277,7 +290,7 @@ impl LogStore for RocksLog {
 }
 
 fn prepared(cache: &BlockCache, tolerance: Tolerance) -> (Options, Vec<ColumnFamilyDescriptor>) {
-    let mut options = database_options();
+    let mut options = database_options(cache.sizes);
     options.set_manual_wal_flush(true);
     options.set_wal_recovery_mode(match tolerance {
         Tolerance::TornTail => DBRecoveryMode::TolerateCorruptedTailRecords,

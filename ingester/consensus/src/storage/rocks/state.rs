@@ -29,18 +29,16 @@ use rocksdb::{
 use super::{BlockCache, column, column_options, database_options, io_error, open, property};
 use crate::storage::poison::Poison;
 
-/// What all columns together gather in memory before a flush.
-const WRITE_BUFFER_BYTES: usize = 8 << 20;
-
 /// Longer than what any key adds to the limit of a range that it lies in.
 const KEY_TAIL_BYTES: usize = 32;
 
 /// The size of files in the column `chunks`. A read loads the whole index of a file, and a late chunk rewrites one.
 const CHUNK_FILE_BYTES: u64 = 16 << 20;
-/// Each compaction of level 0 rewrites level 1, so that is kept small.
-const CHUNK_LEVEL1_BYTES: u64 = 64 << 20;
-/// Late rows and backfills leave a file in level 1 for each window. Above this number, they are moved down.
-const CHUNK_LEVEL1_FILES: u64 = 16;
+/// The size of level 1, in write buffers. Each compaction of level 0 rewrites it, so it is kept small.
+const CHUNK_LEVEL1_BUFFERS: u64 = 8;
+/// Late rows and backfills leave a file in level 1 for each window. They are moved down when the level has this many
+/// times the files that its size needs.
+const CHUNK_LEVEL1_FILES_FACTOR: u64 = 4;
 /// How many are moved with one reclaimed window.
 const MOVED_FILES_MAX: usize = 128;
 /// A row of 4 KiB or more shares no block with another such row, so a query reads and verifies only the rows that it
@@ -49,6 +47,8 @@ const CHUNK_TABLES: &str = "block_based_table_factory={block_size=8192;block_siz
                             initial_auto_readahead_size=65536}";
 /// By level; the last one also applies to all further levels. The blocks of a row repeat headers, constants and the values of
 /// neighboring buckets. RocksDB stores a row uncompressed unless it shrinks by an eighth, so noisy values cost no time to read.
+///
+/// Levels 1 and 2 must differ, or RocksDB moves a reclaimed window without rewriting it (`docs/internals/decisions/head.md`).
 const CHUNK_COMPRESSION: [DBCompressionType; 3] =
     [DBCompressionType::None, DBCompressionType::None, DBCompressionType::Lz4];
 /// The first level that compactions of level 0 do not rewrite.
@@ -62,8 +62,9 @@ const POISON_FOLDER: &str = "poison";
 /// Columns in a database without a WAL.
 #[derive(Debug)]
 pub(crate) struct RocksState {
-    database: Arc<DB>,
+    pub(super) database: Arc<DB>,
     poison: Poison,
+    level1_files_max: u64,
     /// The key from which chunks must be verified before the next reclaim. Locked throughout a reclaim, because a manual
     /// compaction that changes levels would cancel a concurrent one.
     unverified_from: Mutex<Option<Vec<u8>>>,
@@ -94,9 +95,9 @@ impl RocksState {
     /// # Errors
     /// When another process has it open, or what is there cannot be read.
     pub(crate) fn open(path: &Path, cache: &BlockCache) -> Result<Self, StorageError> {
-        let mut options = database_options();
+        let mut options = database_options(cache.sizes);
         options.set_atomic_flush(true);
-        options.set_db_write_buffer_size(WRITE_BUFFER_BYTES);
+        options.set_db_write_buffer_size(cache.sizes.write_buffer_bytes);
         let columns = Column::ALL
             .map(|name| ColumnFamilyDescriptor::new(name.name(), options_of(name, cache)));
         let database = Arc::new(open(&options, path, columns.into())?);
@@ -105,6 +106,7 @@ impl RocksState {
         Ok(Self {
             database,
             poison,
+            level1_files_max: CHUNK_LEVEL1_FILES_FACTOR * level1_bytes(cache) / CHUNK_FILE_BYTES,
             unverified_from,
             level_change: Mutex::default(),
             flushing: Mutex::default(),
@@ -175,9 +177,13 @@ fn has_shared_files(database: &DB) -> Result<bool, StorageError> {
     Ok(files.is_empty() || files.iter().any(is_shared))
 }
 
+const fn level1_bytes(cache: &BlockCache) -> u64 {
+    CHUNK_LEVEL1_BUFFERS * cache.sizes.write_buffer_bytes as u64
+}
+
 fn options_of(name: Column, cache: &BlockCache) -> Options {
     let mut options = column_options(cache, DBCompressionType::Lz4);
-    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+    options.set_write_buffer_size(cache.sizes.write_buffer_bytes);
     match name {
         Column::Meta | Column::Pages => options,
         // These grow slowly and are seldom overwritten.
@@ -189,7 +195,7 @@ fn options_of(name: Column, cache: &BlockCache) -> Options {
             options.set_compression_per_level(&CHUNK_COMPRESSION);
             options.set_target_file_size_base(CHUNK_FILE_BYTES);
             options.set_level_compaction_dynamic_level_bytes(false);
-            options.set_max_bytes_for_level_base(CHUNK_LEVEL1_BYTES);
+            options.set_max_bytes_for_level_base(level1_bytes(cache));
             // The library has no setters for these.
             let text = format!(
                 "{CHUNK_TABLES};sst_partitioner_factory=\
@@ -320,7 +326,7 @@ impl StateStore for RocksState {
             let _level_change = self.level_change.lock();
             self.database.compact_range_cf_opt(handle, Some(from), Some(last), &options);
         }
-        if name == Column::Chunks && files(1) > CHUNK_LEVEL1_FILES {
+        if name == Column::Chunks && files(1) > self.level1_files_max {
             self.move_old_files()?;
         }
         Ok(())

@@ -74,9 +74,9 @@ fn deleted_files_leave_the_block_cache() {
     state.write(batch).unwrap();
     state.reclaim(Column::Chunks, b"a", b"c").unwrap();
     state.get(Column::Chunks, b"b").unwrap();
-    assert!(cache.0.get_usage() > 100_000, "{cache:?}");
+    assert!(cache.cache.get_usage() > 100_000, "{cache:?}");
     state.delete_range(Column::Chunks, b"a", b"c").unwrap();
     // Waits for the background threads.
     drop(state);
-    assert!(cache.0.get_usage() < 100_000, "{cache:?}");
+    assert!(cache.cache.get_usage() < 100_000, "{cache:?}");
 }

@@ -29,7 +29,7 @@ async fn no_node_stores_blocks_until_all_have_the_level() {
         node.ingester.partitions()[0].group.checkpoint().await.unwrap();
         let LocalNode { partitions, status, gate, .. } = node.ingester.node();
         let mut compaction = BlockCompaction::new(partitions.clone(), status.clone(), gate.clone());
-        assert!(!compaction.round().await);
+        assert!(!compaction.has_work().await);
         assert_eq!(state(node), (false, 2));
     }
     nodes.iter().for_each(|node| node.ingester.set_level(level::NEWEST));

@@ -47,6 +47,9 @@ impl Trio {
         for series in SERIES..SERIES + 100 {
             write(&self.nodes, series).await;
             self.checkpoint().await;
+            for node in &self.nodes {
+                node.ingester.partitions()[0].group.purge_upto(applied.unwrap()).await.unwrap();
+            }
             let purged = futures::future::join_all(self.nodes.iter().map(purged_index)).await;
             if purged.iter().all(|purged| *purged >= applied) {
                 return;

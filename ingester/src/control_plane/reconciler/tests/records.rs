@@ -32,8 +32,11 @@ impl Ruler {
     }
 
     fn units(&self) -> Units {
-        let units = Units::clone(&self.membership.units().borrow());
-        if self.membership.is_fresh() { units } else { Units::new() }
+        // Freshness is read first, because the reply that renews a lease may take units away.
+        if !self.membership.is_fresh() {
+            return Units::new();
+        }
+        Units::clone(&self.membership.units().borrow())
     }
 
     /// Ends without a word.
@@ -143,6 +146,10 @@ async fn the_ruler_of_a_node_with_a_wrong_clock_has_no_units_until_it_is_right()
     let names = ["a", "b", "c"].into_iter();
     let rulers: Vec<_> = names.zip(&nodes).map(|(name, node)| Ruler::start(name, node)).collect();
     until_shared(&rulers, 3).await;
+    // A leader that has not compared clocks yet cannot tell that one is wrong, and each node may come to lead.
+    let has_compared =
+        |node: &Node| node.ingester.meta().clock.verdict(NOW_MS) == ClockVerdict::Right;
+    until("a comparison of clocks on each node", || nodes.iter().all(has_compared)).await;
     let leads = |node: &Node| {
         node.ingester.partitions().iter().any(|local| local.id.0 == 0 && local.group.leads())
     };

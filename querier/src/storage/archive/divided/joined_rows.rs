@@ -72,6 +72,7 @@ pub(super) async fn join(
     let first = older.next().await.ok_or_else(cut_off)??;
     let FragmentMessage::Roster { source, roster, .. } = first else { return Err(cut_off()) };
     let mut meter = Meter::new(&*rt);
+    meter.charge(roster.bytes())?;
     let union = SeriesUnion::new(roster.series.clone(), newer.rosters(), &mut meter)?;
     let rows = NewerRows::new(newer, &union, steps, &mut meter)?;
     meter.finish()?;

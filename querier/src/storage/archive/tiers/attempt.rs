@@ -31,7 +31,7 @@ impl FragmentRead<'_> {
         };
         let partition_costs = fetched.samples.without_series();
         let plan = self.plan(fetched).await?;
-        let sum_check = match &plan.selection.tiers.scan {
+        let sum_check = match &plan.search.tiers.scan {
             Some(ScanKind::Rollups(layout)) => layout.sum_check.clone(),
             Some(ScanKind::Samples(_)) | None => None,
         };

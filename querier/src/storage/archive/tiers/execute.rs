@@ -18,8 +18,9 @@ use super::super::scan::JoinedSamples;
 use super::cost::rollup_bytes;
 use super::expired::ExpiredSource;
 use super::fetch::PartitionInput;
-use super::plan::{ArchiveSelection, ReadPlan, ScanKind, TierPlan};
+use super::plan::{ArchiveSearch, ReadPlan, ScanKind, TierPlan};
 use super::scan::{TierParts, TierSource};
+use super::selection::ArchiveSelection;
 
 /// The result of an archive read.
 pub(crate) struct ReadOutput {
@@ -30,26 +31,26 @@ pub(crate) struct ReadOutput {
 }
 
 impl ReadPlan {
-    /// Runs the fragment in this process, over the archived series in `shard` and all fetched data.
+    /// Runs the fragment in this process, over the series of `selection` in `shard` and all fetched data.
     pub(super) fn execute(
         self,
+        selection: ArchiveSelection,
         shard: &SeriesRange,
         rt: Arc<LocalRuntime>,
         permit: Arc<OwnedSemaphorePermit>,
     ) -> FragmentStream {
-        let Self { fragment, fetched, selection } = self;
-        let ArchiveSelection {
-            tiers, widening, samples: archived, rollups: rolled, spread, ..
-        } = selection;
+        let Self { fragment, fetched, search } = self;
+        let ArchiveSelection { samples: archived, rollups: rolled } = selection;
+        let ArchiveSearch { tiers, widening, spread, .. } = &*search;
         let TierPlan { cover, samples, rollups, scan } = tiers;
-        let Some(scan) = scan else {
+        let Some(scan) = scan.clone() else {
             return local_run::spawn_raw(fragment, fetched.samples, archived, shard, rt, permit);
         };
-        widening.annotations(&fragment, &cover).into_iter().for_each(|it| rt.annotate(it));
+        widening.annotations(&fragment, cover).into_iter().for_each(|it| rt.annotate(it));
         let (sampled, sample_pages, archived) =
-            read_ahead(&fragment, archived, shard, samples, &rt);
+            read_ahead(&fragment, archived, shard, *samples, &rt);
         let (runs, series) = wanted_series(&fragment, rolled.series(), shard);
-        let bytes = rollup_bytes(&rollups, spread);
+        let bytes = rollup_bytes(rollups, *spread);
         let PartitionInput { samples: fetched_samples, rollups: fetched_rollups, .. } = fetched;
         let joined = move |meter: &mut Meter<'_>| {
             JoinedSamples::new(fetched_samples, sampled, archived, meter)
@@ -67,6 +68,7 @@ impl ReadPlan {
             }
             ScanKind::Samples(range) => {
                 let (pages, rolled) = pages(rolled.detailed_reader(runs), bytes, &rt);
+                let widening = widening.clone();
                 let mut expired = cover.parts();
                 expired.retain(|part| part.tier != Tier::Raw);
                 let open = move |meter: &mut Meter<'_>| {

@@ -1,9 +1,11 @@
-//! The second stage of an archive read: chooses a tier for each day, and selects the archived series.
+//! The second stage of an archive read: chooses a tier for each day, and opens their files.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use ::archive::raw::RollupNumber;
 use ::archive::select::{
-    ArchiveSnapshot, ArchivedSeries, CatalogProgress, RolledSelection, Stretch, TierDays,
+    ArchiveSnapshot, CatalogProgress, RolledSearch, SeriesSearch, Stretch, TierDays,
 };
 use cluster::client::reads::{ResolutionMode, SourceResolution};
 use futures::future::try_join;
@@ -20,28 +22,32 @@ use super::cost::{ReadCosts, coarsest_joined, may_check_sums, numbers_to_read};
 use super::fetch::PartitionInput;
 use super::scan::{RollupLayout, SumCheck};
 
-/// A fragment with all its inputs, ready to be executed.
+/// A fragment with all its inputs. It can be executed once its archived series are selected.
 #[derive(Clone)]
 pub(super) struct ReadPlan {
     pub(super) fragment: Fragment,
     pub(super) fetched: PartitionInput,
-    pub(super) selection: ArchiveSelection,
+    pub(super) search: Arc<ArchiveSearch>,
 }
 
-/// The archive's input to a fragment: the tiers to read, and the series selected in them.
-#[derive(Clone)]
-pub(super) struct ArchiveSelection {
+/// The archive's input to a fragment: the tiers to read, and the files in which its series are selected.
+pub(super) struct ArchiveSearch {
     pub(super) tiers: TierPlan,
     pub(super) widening: Widening,
-    pub(super) samples: ArchivedSeries,
-    pub(super) rollups: RolledSelection,
+    pub(super) samples: SeriesSearch,
+    pub(super) rollups: RolledSearch,
+    /// The numbers that are read of each rollup.
+    pub(super) numbers: Vec<RollupNumber>,
+    /// The coarsest tier whose rollups are joined as they are read.
+    pub(super) coarsest_joined: Tier,
+    /// As [`::archive::select::ArchivedSeries::is_bulk`].
+    pub(super) is_bulk: bool,
     pub(super) spread: Option<Spread>,
     /// The catalog of the snapshot, which peers need for their shards.
     pub(super) catalog: CatalogProgress,
 }
 
 /// The time ranges that are read from each tier.
-#[derive(Clone)]
 pub(super) struct TierPlan {
     pub(super) cover: Cover,
     /// The range that is read as raw samples.
@@ -62,24 +68,25 @@ pub(super) enum ScanKind {
 }
 
 impl ReadPlan {
-    /// Selects the archived data that completes `fetched`.
+    /// Finds the archived data that completes `fetched`.
     pub(super) async fn new(
         basis: &ReadBasis,
         fragment: Fragment,
         fetched: PartitionInput,
         resolution: SourceResolution,
+        is_bulk: bool,
     ) -> Result<Self, Failure> {
         let demand = demand(resolution, &fragment, fetched.since_ms, fragment.rolls_up());
-        let selection =
-            ArchiveSelection::new(&basis.archive, &fragment, &demand, &fetched, resolution.mode)
+        let search =
+            ArchiveSearch::new(&basis.archive, &fragment, &demand, &fetched, resolution.mode)
                 .await?;
-        report_cover(&fragment, &selection.tiers.cover);
-        Ok(Self { fragment, fetched, selection })
+        report_cover(&fragment, &search.tiers.cover);
+        Ok(Self { fragment, fetched, search: Arc::new(ArchiveSearch { is_bulk, ..search }) })
     }
 }
 
-impl ArchiveSelection {
-    /// Chooses the tiers for `demand`, and selects the series of `fragment` in them.
+impl ArchiveSearch {
+    /// Chooses the tiers for `demand`, and opens the files that may have the series of `fragment`.
     pub(super) async fn new(
         archive: &ArchiveSnapshot,
         fragment: &Fragment,
@@ -96,17 +103,19 @@ impl ArchiveSelection {
         let width_ms = fragment.window.width_ms();
         let adjacent = widening.adjacent(&tiers.cover, &days, width_ms, fetched.since_ms);
         tiers.widen(&widening, adjacent);
-        let joined = tiers.divide_at_cuts(fragment);
-        let samples = archive.select(tenant, matchers, tiers.samples);
-        let rollups = archive.select_rolled(tenant, matchers, &tiers.rollups);
+        let coarsest_joined = tiers.divide_at_cuts(fragment);
+        let samples = archive.search(tenant, matchers, tiers.samples);
+        let rollups = archive.search_rolled(tenant, matchers, &tiers.rollups);
         let (samples, rollups) = try_join(samples, rollups).await?;
         let numbers = numbers_to_read(&fragment.window, !widening.ranges().is_empty());
-        let rollups = rollups.with_numbers(&numbers).joined_up_to(joined);
         Ok(Self {
             tiers,
             widening,
             samples,
             rollups,
+            numbers,
+            coarsest_joined,
+            is_bulk: false,
             spread: demand.spread,
             catalog: archive.progress(),
         })

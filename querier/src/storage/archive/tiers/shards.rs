@@ -14,21 +14,29 @@
 //!
 //! **An answer is complete.** A shard counts only once its end has arrived, and nothing is passed on before all have.
 //!
-//! Shards take more memory than one pass. If the query does not have it, the fragment runs again without shards.
+//! **An aggregation does not hold a large selection.** It keeps a subset of the series, which gives the bounds of as many
+//! shards as its memory requires (`division.rs`). Each shard selects its own series. They run in batches of up to 32, whose
+//! answers are merged before the next batch starts.
+//!
+//! Shards take more memory than one pass. If the query does not have it, shards that select their own series continue one at
+//! a time. If that fails too, or if the selection is held, the fragment runs again without shards.
 
+mod division;
 mod exec;
 mod hedge;
+mod merge;
+mod requests;
 mod rows;
 mod runner;
 
 use std::num::NonZero;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::thread::available_parallelism;
 
-use ::archive::select::{CatalogProgress, SeriesRange};
+use ::archive::select::{Selected, SeriesRange};
 use chassis::blocking;
-use cluster::client::reads::SourceResolution;
-use cluster::client::{CatalogVersion, FragmentStream};
+use cluster::client::FragmentStream;
 use cluster::shards::{QuerierId, QuerierPeer, QuerierPeers, ShardRequest};
 use datafusion::execution::TaskContext;
 use model::{Failure, Labels};
@@ -41,30 +49,22 @@ use super::super::client::ArchiveClient;
 use super::super::local_run::LocalRuntime;
 use super::super::partition_answers::PartitionAnswers;
 use super::fetch::PartitionInput;
-use super::plan::{ArchiveSelection, ReadPlan, demand, selector_text};
+use super::plan::{ArchiveSearch, ReadPlan, demand, selector_text};
+use super::selection::ArchiveSelection;
 use crate::metrics::QuerierMetrics;
 use crate::query::failure::is_out_of_memory;
 use crate::query::limiter::canceled;
+use division::{Division, SHARDS_MAX, held_bytes_max};
 use hedge::Hedge;
-use runner::{Shard, ShardedRun};
-
-/// The most shards of a fragment. With so many, the shares of three queriers differ by a few percent.
-const SHARDS_MAX: usize = 32;
+use merge::MergedShards;
+use requests::ShardRequests;
+use runner::{Shard, ShardAnswer, ShardedRun};
 
 /// Fewer shards are not worth a connection to other queriers.
 const SPREAD_SHARDS_MIN: usize = 8;
 
-/// A read that is too small for so many shards of full size still gets up to so many, for the cores of this process.
-const LOCAL_SHARDS: usize = 4;
-
-/// How many times smaller these shards may be. By default, one takes about a millisecond.
-const LOCAL_SHARD_RATIO: usize = 16;
-
-/// Shards of one fragment that run in this process at a time. Each holds some 20 MiB of the query's memory.
+/// The most shards of one fragment that run in this process at a time. Each holds some 20 MiB of query memory, beside its series.
 const PARALLEL_MAX: usize = 8;
-
-/// A fragment that returns more values of single series is not divided, because its rows could no longer be streamed.
-const BUFFERED_CELLS_MAX: usize = 8 << 20;
 
 /// A shard with more bytes from the partitions stays in this process.
 const SENT_BYTES_MAX: usize = 8 << 20;
@@ -81,27 +81,45 @@ pub(crate) struct Sharding {
     pub(crate) peers: OnceLock<QuerierPeers>,
 }
 
-/// Executes a plan, in shards if it is large.
+/// A read that runs in shards.
+struct ShardedRead<'a> {
+    sharding: &'a Sharding,
+    client: &'a ArchiveClient,
+    whole: &'a ReadPlan,
+    division: Division,
+    permit: &'a Arc<OwnedSemaphorePermit>,
+}
+
+/// Selects the series of a plan and executes it, in shards if it is large.
 pub(super) async fn execute(
     client: &ArchiveClient,
     whole: ReadPlan,
     rt: Arc<LocalRuntime>,
     permit: Arc<OwnedSemaphorePermit>,
 ) -> Result<FragmentStream, Failure> {
-    if let Some(sharding) = client.sharding.get()
-        && sharding.count(&whole) > 1
-    {
-        let tracker = TaskTracker::new();
-        match Box::pin(sharding.run(client, &whole, &permit, &tracker)).await {
-            Ok(Some(messages)) => return Ok(messages),
-            Err(failure) if !is_out_of_memory(&failure) => return Err(failure),
-            Ok(None) | Err(_) => {}
+    let sharding = client.sharding.get().filter(|it| it.shard_rollups > 0);
+    let mut held = None;
+    if let Some(sharding) = sharding.filter(|_| !whole.fragment.window.sends_samples()) {
+        let division;
+        (division, held) = sharding.divide(&whole).await?;
+        if let Some(division) = division {
+            let read = ShardedRead { sharding, client, whole: &whole, division, permit: &permit };
+            // An explanation counts the groups. Without a held selection, only the shards can find them.
+            if whole.fragment.reads_samples || held.is_none() {
+                match Box::pin(read.run()).await {
+                    Err(failure) if is_out_of_memory(&failure) => {}
+                    result => return result,
+                }
+            } else {
+                Box::pin(read.explain()).await?;
+            }
         }
-        // Canceled shards release their memory when their threads have ended.
-        tracker.close();
-        tracker.wait().await;
     }
-    Ok(whole.execute(&SeriesRange::default(), rt, permit))
+    let selection = match held {
+        Some(selection) => selection,
+        None => Box::pin(whole.select_all()).await?,
+    };
+    Ok(whole.execute(selection, SeriesRange::ALL, rt, permit))
 }
 
 /// Runs a shard for another querier.
@@ -114,19 +132,17 @@ pub(crate) async fn serve_shard(
 ) -> Result<FragmentStream, Failure> {
     let (fragment, range) = (request.fragment.clone(), range_of(&request));
     let permit = Arc::new(client.runs.try_acquire()?);
-    let archive = client
-        .archive
-        .snapshot_with(request.catalog, request.archived)
-        .await?
-        .within(range.clone());
+    let archive = client.archive.snapshot_with(request.catalog, request.archived).await?;
     archive.check_complete(&fragment.tenant, fragment.needs(), request.since_ms).await?;
     let fetched = partition_input_of(&request);
     let demand = demand(request.resolution, &fragment, fetched.since_ms, fragment.rolls_up());
-    let selection =
-        ArchiveSelection::new(&archive, &fragment, &demand, &fetched, request.resolution.mode)
-            .await?;
-    let rt = Arc::new(LocalRuntime::new(fragment.account.clone()));
-    Ok(ReadPlan { fragment, fetched, selection }.execute(&range, rt, permit))
+    let search =
+        ArchiveSearch::new(&archive, &fragment, &demand, &fetched, request.resolution.mode).await?;
+    let runtime = || LocalRuntime::new(fragment.account.clone());
+    let selection = search.select(&range, runtime).await?;
+    let rt = Arc::new(runtime());
+    Ok(ReadPlan { fragment, fetched, search: Arc::new(search) }
+        .execute(selection, &range, rt, permit))
 }
 
 impl Sharding {
@@ -139,59 +155,27 @@ impl Sharding {
         Self { shard_rollups, threads, context, metrics, peers: OnceLock::new() }
     }
 
-    /// How many shards are wanted: a power of two, so that their bounds stay in place while a selection grows.
-    fn count(&self, whole: &ReadPlan) -> usize {
-        let ReadPlan { fragment, selection: ArchiveSelection { samples, rollups, .. }, .. } = whole;
-        let series = samples.series().len().max(rollups.series().len());
-        let is_reduced = fragment.aggregate.is_some() || fragment.choice.is_some();
-        let is_small = series.saturating_mul(fragment.grid.steps) <= BUFFERED_CELLS_MAX;
-        if series < 2 || fragment.window.sends_samples() || !(is_reduced || is_small) {
-            return 1;
-        }
-        let size = (samples.size() + rollups.size()).saturating_mul(LOCAL_SHARD_RATIO);
-        let small = size.checked_div(self.shard_rollups).unwrap_or(1);
-        let count = (small / LOCAL_SHARD_RATIO).max(small.min(LOCAL_SHARDS));
-        1 << count.clamp(1, SHARDS_MAX).ilog2()
-    }
-
-    /// The merged answer of all shards; `None` if the fragment is only explained.
-    async fn run(
+    /// Returns the shards of `whole` unless it is too small, and its series unless they are too many to be held.
+    async fn divide(
         &self,
-        client: &ArchiveClient,
         whole: &ReadPlan,
-        permit: &Arc<OwnedSemaphorePermit>,
-        tracker: &TaskTracker,
-    ) -> Result<Option<FragmentStream>, Failure> {
+    ) -> Result<(Option<Division>, Option<ArchiveSelection>), Failure> {
         let fragment = &whole.fragment;
-        let runtime = || Arc::new(LocalRuntime::tracked(fragment.account.clone(), tracker));
-        let (count, resolution, inputs) = (self.count(whole), client.resolution, runtime());
-        let (divided, rt) = (whole.clone(), Arc::clone(&inputs));
-        let requests = blocking::run(move || divide(&divided, count, resolution, &rt));
-        let shards = self.assign(requests.await.map_err(|_| canceled())??).await;
-        if !fragment.reads_samples {
-            report(whole, &shards, shards.iter().map(|_| ShardReport::default()));
-            return Ok(None);
+        let shard_rollups = self.shard_rollups;
+        let runtime = || LocalRuntime::new(fragment.account.clone());
+        match whole.search.select_up_to(held_bytes_max(fragment), runtime).await? {
+            Selected::All(selection) => {
+                Ok((Division::of_selection(fragment, &selection, shard_rollups), Some(selection)))
+            }
+            Selected::Subset(subset) => {
+                let fragment = fragment.clone();
+                let divide = move || Ok(Division::of_subset(&fragment, &subset, shard_rollups));
+                Ok((Some(compute(divide).await?), None))
+            }
         }
-        let others = 1..self.threads.min(PARALLEL_MAX);
-        let permits: Vec<_> = others.map_while(|_| client.runs.try_acquire().ok()).collect();
-        let run = Arc::new(ShardedRun {
-            hedge: Hedge::new(shards.iter().filter(|shard| shard.peer.is_none()).count()),
-            shards,
-            selection: whole.selection.clone(),
-            local: Semaphore::new(1 + permits.len()),
-            permit: Arc::clone(permit),
-            tracker: tracker.clone(),
-            metrics: Arc::clone(&self.metrics),
-        });
-        let answers = exec::collect(fragment, Arc::clone(&run), Arc::clone(&self.context)).await?;
-        report(whole, &run.shards, answers.iter().map(|answer| answer.report.clone()));
-        drop((run, inputs, permits));
-        let (merged, rt) = (fragment.clone(), runtime());
-        let messages = blocking::run(move || rows::merge(&merged, answers, rt));
-        Ok(Some(messages.await.map_err(|_| canceled())??))
     }
 
-    /// Chooses a querier for each shard. The same series get the same one in every query, so that its caches have them.
+    /// Chooses a querier for each shard of a batch. The same batch gets the same ones in every query, so that their caches have it.
     async fn assign(&self, requests: Vec<ShardRequest>) -> Vec<Shard> {
         let count = requests.len();
         let key = |(number, request): (usize, &ShardRequest)| {
@@ -214,58 +198,133 @@ impl Sharding {
     }
 }
 
-/// At most `count` shards, each with its part of what the partitions have sent.
-fn divide(
-    whole: &ReadPlan,
-    count: usize,
-    resolution: SourceResolution,
-    rt: &LocalRuntime,
-) -> Result<Vec<ShardRequest>, OpError> {
-    let ReadPlan { fragment, fetched, selection } = whole;
-    let bounds = match selection.samples.size() > selection.rollups.size() {
-        true => selection.samples.bounds(count),
-        false => selection.rollups.bounds(count),
-    };
-    let samples = rows::split(&fetched.samples, &bounds, rt)?;
-    let rollups = fetched.rollups.as_ref().map(|rollups| rows::split(rollups, &bounds, rt));
-    let mut rollups = rollups.transpose()?.into_iter().flatten();
-    let shards = SeriesRange::between(&bounds).into_iter().zip(samples);
-    let CatalogProgress { merge, deletes, day } = selection.catalog;
-    let requests = shards.map(|(SeriesRange { from, until }, samples)| ShardRequest {
-        fragment: fragment.clone(),
-        from,
-        until,
-        samples,
-        rollups: rollups.next(),
-        since_ms: fetched.since_ms,
-        late_days: fetched.late_days.clone(),
-        archived: day,
-        catalog: Some(CatalogVersion { merge, deletes }),
-        resolution,
-    });
-    Ok(requests.collect())
+impl ShardedRead<'_> {
+    /// The merged answer of all shards. After a lack of memory, it waits until the shards have released theirs, so that the caller
+    /// can run without them.
+    async fn run(&self) -> Result<FragmentStream, Failure> {
+        // A closed tracker still tracks, and can be awaited repeatedly.
+        let tracker = TaskTracker::new();
+        tracker.close();
+        let result = self.run_batches(&tracker).await;
+        if result.as_ref().is_err_and(is_out_of_memory) {
+            tracker.wait().await;
+        }
+        result
+    }
+
+    async fn run_batches(&self, tracker: &TaskTracker) -> Result<FragmentStream, Failure> {
+        let fragment = &self.whole.fragment;
+        let requests = self.requests().await?;
+        let rt = Arc::new(LocalRuntime::new(fragment.account.clone()));
+        let mut merged = MergedShards::new(fragment.clone(), rt)?;
+        let mut reports = vec![];
+        let mut batch_shards = SHARDS_MAX;
+        let mut next = 0;
+        while next < requests.count() {
+            // The shards of the previous batch release their memory when their threads have ended.
+            tracker.wait().await;
+            let end = requests.count().min(next + batch_shards);
+            let may_retry = end - next > 1 && self.division.selection.is_none();
+            let answers = match self.run_batch(&requests, next..end, tracker, &mut reports).await {
+                Err(failure) if may_retry && is_out_of_memory(&failure) => {
+                    batch_shards = 1;
+                    continue;
+                }
+                answers => answers?,
+            };
+            merged = compute(move || merged.add(answers)).await?;
+            next = end;
+        }
+        drop(requests);
+        let messages = compute(move || merged.finish()).await?;
+        self.report(reports);
+        Ok(messages)
+    }
+
+    /// Runs the shards with these `numbers` in parallel. Returns their answers, and appends their reports.
+    async fn run_batch(
+        &self,
+        requests: &Arc<ShardRequests>,
+        numbers: Range<usize>,
+        tracker: &TaskTracker,
+        reports: &mut Vec<ShardReport>,
+    ) -> Result<Vec<ShardAnswer>, Failure> {
+        let (shards, _memory) = self.shards(requests, numbers).await?;
+        let Sharding { threads, context, metrics, .. } = self.sharding;
+        let others = 1..shards.len().min(*threads).min(PARALLEL_MAX);
+        let permits: Vec<_> = others.map_while(|_| self.client.runs.try_acquire().ok()).collect();
+        let run = Arc::new(ShardedRun {
+            hedge: Hedge::new(shards.iter().filter(|shard| shard.peer.is_none()).count()),
+            shards,
+            search: Arc::clone(&self.whole.search),
+            selection: self.division.selection.clone(),
+            local: Semaphore::new(1 + permits.len()),
+            permit: Arc::clone(self.permit),
+            tracker: tracker.clone(),
+            metrics: Arc::clone(metrics),
+        });
+        let answers =
+            exec::collect(&self.whole.fragment, Arc::clone(&run), Arc::clone(context)).await?;
+        let ended = run.shards.iter().zip(&answers);
+        reports.extend(ended.map(|(shard, answer)| with_peer(shard, answer.report.clone())));
+        Ok(answers)
+    }
+
+    /// Reports where the shards would run.
+    async fn explain(&self) -> Result<(), Failure> {
+        let requests = self.requests().await?;
+        let (shards, _memory) = self.shards(&requests, 0..requests.count()).await?;
+        self.report(shards.iter().map(|shard| with_peer(shard, ShardReport::default())).collect());
+        Ok(())
+    }
+
+    async fn requests(&self) -> Result<Arc<ShardRequests>, Failure> {
+        let whole = self.whole.clone();
+        let bounds = self.division.bounds.clone();
+        let resolution = self.client.resolution;
+        compute(move || ShardRequests::new(whole, &bounds, resolution).map(Arc::new)).await
+    }
+
+    /// The shards with these `numbers`, and the runtime that is charged for their requests.
+    async fn shards(
+        &self,
+        requests: &Arc<ShardRequests>,
+        numbers: Range<usize>,
+    ) -> Result<(Vec<Shard>, LocalRuntime), Failure> {
+        let requests = Arc::clone(requests);
+        let memory = LocalRuntime::new(self.whole.fragment.account.clone());
+        let copy = move || requests.batch(numbers, &memory).map(|batch| (batch, memory));
+        let (batch, memory) = compute(copy).await?;
+        Ok((self.sharding.assign(batch).await, memory))
+    }
+
+    /// Completes the reports of all shards, and records them if the query is traced or explained.
+    fn report(&self, reports: Vec<ShardReport>) {
+        let fragment = &self.whole.fragment;
+        let Some(observer) = fragment.account.observer() else { return };
+        for (number, (report, series)) in reports.into_iter().zip(&self.division.series).enumerate()
+        {
+            let selector = selector_text(fragment);
+            observer.shard(ShardReport { selector, number, series: *series, ..report });
+        }
+    }
 }
 
-/// Completes the reports of `shards`, and records them if the query is traced or explained.
-fn report(whole: &ReadPlan, shards: &[Shard], reports: impl Iterator<Item = ShardReport>) {
-    let Some(observer) = whole.fragment.account.observer() else { return };
-    let ArchiveSelection { samples, rollups, .. } = &whole.selection;
-    for (number, (shard, report)) in shards.iter().zip(reports).enumerate() {
-        let range = range_of(&shard.request);
-        let series = |series: &[Labels]| range.positions(series).len();
-        let (node, address) = match shard.peer.as_ref().map(QuerierPeer::id) {
-            Some(QuerierId::Node(node)) => (Some(*node), None),
-            Some(QuerierId::Standalone { address, .. }) => (None, Some(address.clone())),
-            None => (None, None),
-        };
-        observer.shard(ShardReport {
-            node,
-            address,
-            selector: selector_text(&whole.fragment),
-            number,
-            series: series(samples.series()).max(series(rollups.series())),
-            ..report
-        });
+/// Runs `work` on a blocking thread.
+async fn compute<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, OpError> + Send + 'static,
+) -> Result<T, Failure> {
+    Ok(blocking::run(work).await.map_err(|_| canceled())??)
+}
+
+/// Adds the peer of `shard` to its report.
+fn with_peer(shard: &Shard, report: ShardReport) -> ShardReport {
+    match shard.peer.as_ref().map(QuerierPeer::id) {
+        Some(QuerierId::Node(node)) => ShardReport { node: Some(*node), ..report },
+        Some(QuerierId::Standalone { address, .. }) => {
+            ShardReport { address: Some(address.clone()), ..report }
+        }
+        None => report,
     }
 }
 

@@ -12,21 +12,18 @@ use std::time::Duration;
 use chassis::{Tasks, blocking};
 use model::machine::GroupId;
 use model::storage::StorageError;
-use rocksdb::properties::{CUR_SIZE_ALL_MEM_TABLES, PropName, TOTAL_SST_FILES_SIZE};
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use tokio::sync::Notify;
 use tracing::warn;
 
-use super::super::{column, io_error, property};
+use super::super::{column, io_error};
 use super::{ENTRIES, RocksLog};
-use crate::storage::log::LogOp;
+use crate::storage::log::{LogOp, LogRead};
 
 /// A smaller log is not worth a flush.
 const LOG_BYTES_MIN: u64 = 4 << 20;
 /// Purges within this time share one compaction.
 const DELAY: Duration = Duration::from_secs(1);
-/// The library has no constant for this property.
-const BLOB_BYTES: &str = "rocksdb.total-blob-file-size";
 
 /// Estimates how much of the log is still needed. Entries from before the last start count as empty.
 #[derive(Debug, Default)]
@@ -114,14 +111,6 @@ impl RocksLog {
             due.notified().await;
         }
         tokio::time::sleep(DELAY).await;
-    }
-
-    /// About what the entries take on disk. The WAL holds the same as the memtables.
-    fn size_bytes(&self) -> u64 {
-        let entries = column(&self.database, ENTRIES);
-        let blobs = self.database.property_int_value_cf(entries, BLOB_BYTES).ok().flatten();
-        let size = |name: &PropName| property(&self.database, ENTRIES, name);
-        blobs.unwrap_or(0) + size(TOTAL_SST_FILES_SIZE) + size(CUR_SIZE_ALL_MEM_TABLES)
     }
 
     /// Safe beside the writer: RocksDB syncs a WAL before it flushes its content. The new WAL stays empty until

@@ -1,5 +1,7 @@
 //! Shards give the results of one pass, the same bits wherever they run, and survive every failure of a peer.
 
+mod ranges;
+
 use std::sync::Weak;
 use std::time::Duration;
 

@@ -1,15 +1,15 @@
 //! A basis and a fragment in, tiers and warnings out.
 
-use std::sync::Arc;
-
-use ::archive::select::ArchiveReader;
+use ::archive::select::{ArchiveReader, SeriesRange};
 use model::clock::ManualClock;
 use model::{Labels, Matcher, TenantId};
+use promql::account::Account;
 use promql::fragment::Selector;
 use promql::grid::Grid;
 use promql::memory::MemorySeries;
 
 use super::*;
+use crate::storage::archive::local_run::LocalRuntime;
 use crate::storage::archive::partition_answers::PartitionAnswers;
 use crate::storage::archive::read_basis::Boundary;
 use crate::storage::archive::tests::filled_archive::FilledArchive;
@@ -50,13 +50,15 @@ async fn the_archive_is_planned_up_to_the_boundary_with_rollups_for_expired_days
     let basis = basis(since_ms, false).await;
     let samples = PartitionAnswers::default();
     let fetched = PartitionInput { samples, rollups: None, since_ms, late_days: BTreeSet::new() };
-    let plan =
-        ReadPlan::new(&basis, fragment(), fetched, SourceResolution::default()).await.unwrap();
-    let parts = plan.selection.tiers.cover.parts();
+    let plan = ReadPlan::new(&basis, fragment(), fetched, SourceResolution::default(), false)
+        .await
+        .unwrap();
+    let parts = plan.search.tiers.cover.parts();
     assert_ne!(parts[0].tier, Tier::Raw);
     assert_eq!(parts[0].range.end_ms, DAYS[0].end_ms());
     assert_eq!(parts[parts.len() - 1].range.end_ms, DAYS[2].end_ms());
-    assert_eq!(plan.selection.rollups.series().len(), 1);
+    let selection = plan.search.select(SeriesRange::ALL, || LocalRuntime::new(Account::nobody()));
+    assert_eq!(selection.await.unwrap().rollups.series().len(), 1);
     assert_eq!(basis.warnings(fragment().needs()), []);
 }
 

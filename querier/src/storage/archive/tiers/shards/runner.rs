@@ -18,7 +18,8 @@ use tokio_util::task::TaskTracker;
 use tracing::debug;
 
 use super::super::super::local_run::LocalRuntime;
-use super::super::plan::{ArchiveSelection, ReadPlan};
+use super::super::plan::{ArchiveSearch, ReadPlan};
+use super::super::selection::ArchiveSelection;
 use super::hedge::Hedge;
 use super::{partition_input_of, range_of};
 use crate::metrics::{QuerierMetrics, ShardOutcome};
@@ -32,12 +33,13 @@ pub(super) struct Shard {
     pub(super) peer: Option<QuerierPeer>,
 }
 
-/// The shards of a fragment, and what they share.
+/// A batch of shards that run together, with their shared state.
 pub(super) struct ShardedRun {
     pub(super) shards: Vec<Shard>,
     pub(super) hedge: Hedge,
-    /// The series of all shards.
-    pub(super) selection: ArchiveSelection,
+    pub(super) search: Arc<ArchiveSearch>,
+    /// The series of all shards; `None` if each selects its own.
+    pub(super) selection: Option<ArchiveSelection>,
     /// Limits the shards that run in this process at a time.
     pub(super) local: Semaphore,
     pub(super) permit: Arc<OwnedSemaphorePermit>,
@@ -54,7 +56,7 @@ pub(super) struct ShardAnswer {
     pub(super) counts: Option<StepCounts>,
     pub(super) annotations: Vec<Annotation>,
     pub(super) store_reads: StoreReads,
-    /// Is charged for the rows.
+    /// The runtime that is charged for the rows.
     _memory: LocalRuntime,
 }
 
@@ -121,11 +123,16 @@ impl ShardedRun {
     async fn run_here(&self, request: &ShardRequest) -> Result<ShardAnswer, Failure> {
         let _permit = self.local.acquire().await.map_err(|_| canceled())?;
         let fragment = request.fragment.clone();
-        let selection = self.selection.clone();
-        let plan = ReadPlan { fragment, fetched: partition_input_of(request), selection };
+        let range = range_of(request);
+        let selection = match &self.selection {
+            Some(selection) => selection.clone(),
+            None => Box::pin(self.search.select(&range, || self.runtime(request))).await?,
+        };
+        let search = Arc::clone(&self.search);
+        let plan = ReadPlan { fragment, fetched: partition_input_of(request), search };
         let rt = Arc::new(self.runtime(request));
         let permit = Arc::clone(&self.permit);
-        receive(plan.execute(&range_of(request), rt, permit), self.runtime(request)).await
+        receive(plan.execute(selection, &range, rt, permit), self.runtime(request)).await
     }
 
     async fn run_on(
