@@ -28,6 +28,8 @@ pub struct MachineDefaults {
     pub block_cache_bytes: usize,
     /// The size of the state database's write buffer.
     pub write_buffer_bytes: usize,
+    /// The number of such buffers that sealed chunks may fill while a flush is slow.
+    pub chunk_write_buffers: usize,
     /// The number of compactions that each database runs at the same time.
     pub database_compactions: usize,
     /// The number of series in the gateway's cache. A miss makes a write ten times as expensive, so this is more than an
@@ -52,6 +54,7 @@ impl MachineDefaults {
             read_cache_bytes: share(64, 144 * MIB, 8 * GIB),
             block_cache_bytes: share(256, 32 * MIB, 2 * GIB),
             write_buffer_bytes: share(512, 8 * MIB, 64 * MIB),
+            chunk_write_buffers: share(2 * GIB, 2, 8),
             database_compactions: (cores / 4).clamp(1, 6),
             series_cache_entries: share(512, 4_000_000, 1 << 31),
             held_scrapes_bytes: share(64, 64 * MIB, 16 * GIB),
@@ -107,6 +110,12 @@ mod tests {
         assert_eq!(sizes(4), [512, 1_024, 144, 32, 8, 64]);
         assert_eq!(sizes(32), [4_096, 8_192, 512, 128, 64, 512]);
         assert_eq!(sizes(1_024), [131_072, 262_144, 8_192, 2_048, 64, 16_384]);
+    }
+
+    #[test]
+    fn only_machines_above_4_gib_have_more_than_two_write_buffers() {
+        let buffers = |memory_gib| MachineDefaults::of(2, memory_gib * GIB).chunk_write_buffers;
+        assert_eq!([1, 4, 8, 16, 1_024].map(buffers), [2, 2, 4, 8, 8]);
     }
 
     #[test]

@@ -41,6 +41,11 @@ const CHUNK_LEVEL1_BUFFERS: u64 = 8;
 const CHUNK_LEVEL1_FILES_FACTOR: u64 = 4;
 /// How many are moved with one reclaimed window.
 const MOVED_FILES_MAX: usize = 128;
+/// Writes slow down when level 0 has this many files. Series that began together seal their chunks in the same scrape, which
+/// exceeds RocksDB's default of 20 before the first compaction has ended.
+const CHUNK_LEVEL0_FILES_SLOW: i32 = 64;
+/// Writes stop when level 0 has this many files.
+const CHUNK_LEVEL0_FILES_STOP: i32 = 80;
 /// A row of 4 KiB or more shares no block with another such row, so a query reads and verifies only the rows that it
 /// needs. Consecutive rows of a metric are read ahead in large steps.
 const CHUNK_TABLES: &str = "block_based_table_factory={block_size=8192;block_size_deviation=50;\
@@ -193,6 +198,11 @@ fn options_of(name: Column, cache: &BlockCache) -> Options {
         }
         Column::Chunks => {
             options.set_compression_per_level(&CHUNK_COMPRESSION);
+            // Chunks keep arriving while a checkpoint is flushed, which takes seconds.
+            let buffers = i32::try_from(cache.sizes.chunk_write_buffers).unwrap_or(2);
+            options.set_max_write_buffer_number(buffers);
+            options.set_level_zero_slowdown_writes_trigger(CHUNK_LEVEL0_FILES_SLOW);
+            options.set_level_zero_stop_writes_trigger(CHUNK_LEVEL0_FILES_STOP);
             options.set_target_file_size_base(CHUNK_FILE_BYTES);
             options.set_level_compaction_dynamic_level_bytes(false);
             options.set_max_bytes_for_level_base(level1_bytes(cache));
