@@ -1179,7 +1179,7 @@ spec:
           emptyDir: {}
         # The cache of archive reads.
         - name: data
-          emptyDir: {sizeLimit: 4Gi}
+          emptyDir: {sizeLimit: 12Gi}
 ---
 # Source: varve/templates/stateless.yaml
 apiVersion: apps/v1
@@ -1299,7 +1299,7 @@ spec:
           emptyDir: {}
         # The cache of archive reads.
         - name: data
-          emptyDir: {sizeLimit: 4Gi}
+          emptyDir: {sizeLimit: 12Gi}
 ---
 # Source: varve/templates/stateless.yaml
 apiVersion: apps/v1
@@ -1416,7 +1416,7 @@ spec:
           emptyDir: {}
         # The cache of archive reads.
         - name: data
-          emptyDir: {sizeLimit: 4Gi}
+          emptyDir: {sizeLimit: 12Gi}
 ---
 # Source: varve/templates/ingester.yaml
 apiVersion: apps/v1

@@ -132,8 +132,9 @@ spec:
     {{- with $values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
     {{- if not $isIngester }}
     # The cache of archive reads.
+    {{- /* An archive that `archive.url` does not name has the default cache of up to 10 GiB, and `env` can set a size too. */}}
     - name: data
-      emptyDir: {sizeLimit: {{ include "varve.cacheGi" $root | add1 }}Gi}
+      emptyDir: {sizeLimit: {{ include "varve.cacheGi" $root | add1 | max 12 }}Gi}
     {{- end }}
 {{- end }}
 
@@ -148,7 +149,9 @@ envFrom:
 {{- end }}
 {{- $size := $isIngester | ternary (include "varve.ingesterSize" .root | fromJson) (index $values .component) }}
 {{- $resources := $size.resources }}
-{{- if include "varve.hasCache" . }}
+{{- /* Kubernetes takes a limit as the request, and rejects a larger request. */}}
+{{- $hasLimit := hasKey (($resources).limits | default dict) "ephemeral-storage" }}
+{{- if and (include "varve.hasCache" .) (not $hasLimit) }}
 {{- /* A pod that uses more than it requests is evicted. One more gibibyte is for its logs. */}}
 {{- $request := dict "requests" (dict "ephemeral-storage" (printf "%dGi" (include "varve.cacheGi" .root | add1))) }}
 {{- $resources = mergeOverwrite $request ($resources | default dict | deepCopy) }}

@@ -56,6 +56,26 @@ fn imports_have_a_writable_tmp_unless_the_values_mount_their_own() {
 
 #[test]
 #[ignore = "needs helm"]
+fn the_cache_of_archive_reads_fits_its_volume_and_the_limits() {
+    let limited = "querier: {resources: {limits: {ephemeral-storage: 2Gi}}}";
+    for (values, cache, volume, request) in [
+        ("archive: {url: 's3://a'}", &["3GiB"][..], "12Gi", Some("4Gi")),
+        ("archive: {url: 's3://a', cacheGi: 20}", &["20GiB"], "21Gi", Some("21Gi")),
+        (&format!("{{archive: {{url: 's3://a'}}, {limited}}}"), &["3GiB"], "12Gi", None),
+        ("env: {VARVE_ARCHIVE_URL: 's3://a'}", &[], "12Gi", None),
+    ] {
+        let release = Release::render(values);
+        assert_eq!(release.env("querier", "VARVE_ARCHIVE_CACHE_BYTES_MAX"), cache, "{values}");
+        let volumes = list(&release.pod("querier")["spec"]["volumes"]);
+        let expected = json!({"name": "data", "emptyDir": {"sizeLimit": volume}});
+        assert!(volumes.contains(&expected), "{values}: {volumes:?}");
+        let requests = &release.container("querier")["resources"]["requests"];
+        assert_eq!(requests["ephemeral-storage"].as_str(), request, "{values}");
+    }
+}
+
+#[test]
+#[ignore = "needs helm"]
 fn a_trial_serves_every_role_from_small_ingester_pods() {
     let release = Release::render("{trial: true, otlpGrpc: true}");
     assert_eq!(release.names("Deployment"), [""; 0]);
