@@ -19,7 +19,7 @@ use model::storage::{
     BatchOps, Column, ColumnVisitor, PoisonedEntry, ReadMode, StateBatch, StateCursor, StateStore,
     StorageError,
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use rocksdb::properties::{NUM_IMMUTABLE_MEM_TABLE, TOTAL_SST_FILES_SIZE, num_files_at_level};
 use rocksdb::{
     ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType, DBRawIterator, Error, ErrorKind,
@@ -61,6 +61,10 @@ const RECLAIMED_LEVEL: u8 = 2;
 /// RocksDB's number of levels.
 const LEVELS: u8 = 7;
 
+/// The attempts of a flush beside writes. Further ones pause writes, which could otherwise fill buffers faster than the disk
+/// takes them, and keep the flush from ending.
+const CONCURRENT_FLUSH_ATTEMPTS: u32 = 3;
+
 /// Beside the database's folder: what entries had that nobody could apply.
 const POISON_FOLDER: &str = "poison";
 
@@ -78,6 +82,8 @@ pub(crate) struct RocksState {
     level_change: Mutex<()>,
     /// Keeps flushes from overlapping, because they would have to be repeated.
     flushing: Mutex<()>,
+    /// Writes share this lock, and a flush takes it to pause them.
+    writing: RwLock<()>,
     /// Whether [`Self::cancel_compactions`] was called.
     is_canceled: AtomicBool,
 }
@@ -115,6 +121,7 @@ impl RocksState {
             unverified_from,
             level_change: Mutex::default(),
             flushing: Mutex::default(),
+            writing: RwLock::default(),
             is_canceled: AtomicBool::new(false),
         })
     }
@@ -164,6 +171,7 @@ impl RocksState {
     fn write_batch(&self, batch: WriteBatch) -> Result<(), StorageError> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
+        let _writing = self.writing.read();
         self.database
             .write_opt(batch, &options)
             .map_err(|error| io_error("a write", &self.database, &error))
@@ -235,7 +243,10 @@ impl StateStore for RocksState {
         // An atomic flush that overlaps an automatic one can return with that one: RocksDB 11.8 pairs the columns with the
         // wrong memtable ids when it waits. A column is durable once it was seen without immutable memtables.
         let mut pending = Column::ALL.to_vec();
+        let mut attempts = 0;
         while !pending.is_empty() {
+            attempts += 1;
+            let _paused = (attempts > CONCURRENT_FLUSH_ATTEMPTS).then(|| self.writing.write());
             self.database
                 .flush_cfs_opt(&columns, &FlushOptions::default())
                 .map_err(|error| io_error("a flush", &self.database, &error))?;

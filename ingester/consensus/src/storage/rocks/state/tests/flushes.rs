@@ -1,5 +1,7 @@
 //! Concurrent flushes, as checkpoints of several replicas and block compaction make them.
 
+use chassis::sizing::MachineDefaults;
+
 use super::*;
 
 #[test]
@@ -22,5 +24,29 @@ fn a_write_is_on_disk_after_a_flush_that_overlaps_others() {
     std::thread::scope(|scope| {
         scope.spawn(|| write_and_flush(Column::Meta, 10..50));
         write_and_flush(Column::Chunks, 10..50);
+    });
+}
+
+#[test]
+fn a_flush_ends_while_writes_are_faster_than_the_disk() {
+    const BUFFER_BYTES: usize = 1 << 20;
+    const WRITES_MAX: usize = 4_000;
+    let sizes = MachineDefaults {
+        write_buffer_bytes: BUFFER_BYTES,
+        chunk_write_buffers: 3,
+        ..MachineDefaults::of(1, 0)
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let store = RocksState::open(&folder.path().join("db"), &BlockCache::sized(sizes)).unwrap();
+    let fill_buffer = || write(&store, &[Change::Put(Column::Chunks, vec![0], (7, BUFFER_BYTES))]);
+    std::thread::scope(|scope| {
+        let flushes = scope.spawn(|| {
+            for _ in 0..10 {
+                fill_buffer();
+                store.flush().unwrap();
+            }
+        });
+        let writes = (0..WRITES_MAX).take_while(|_| !flushes.is_finished());
+        assert!(writes.map(|_| fill_buffer()).count() < WRITES_MAX);
     });
 }
