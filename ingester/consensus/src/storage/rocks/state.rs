@@ -244,14 +244,18 @@ impl StateStore for RocksState {
         // wrong memtable ids when it waits. A column is durable once it was seen without immutable memtables.
         let mut pending = Column::ALL.to_vec();
         let mut attempts = 0;
+        let mut pause = None;
         while !pending.is_empty() {
             attempts += 1;
-            let _paused = (attempts > CONCURRENT_FLUSH_ATTEMPTS).then(|| self.writing.write());
+            if attempts > CONCURRENT_FLUSH_ATTEMPTS {
+                pause.get_or_insert_with(|| self.writing.write());
+            }
             self.database
                 .flush_cfs_opt(&columns, &FlushOptions::default())
                 .map_err(|error| io_error("a flush", &self.database, &error))?;
             pending.retain(|it| property(&self.database, it.name(), NUM_IMMUTABLE_MEM_TABLE) > 0);
         }
+        drop(pause);
         Ok(())
     }
 
