@@ -63,7 +63,7 @@ compactor:
 archive:
   url: ""             # s3://bucket/prefix?region=eu-west-1, az://container/prefix?account=name or gs://bucket/prefix
   secret: ""          # a Secret with AWS_ACCESS_KEY_ID, GOOGLE_SERVICE_ACCOUNT_KEY or the like; not needed with a role
-  cacheGi: 3          # the disk cache of each querier and ruler, which requests 1Gi more of ephemeral storage
+  cacheGi: 3          # the disk cache of each querier and ruler, which requests 1Gi more of ephemeral storage, unless you set a limit (above this size)
   copyInterval: 5m    # between recovery copies of recent samples; 0s disables them
   secretsKeySecret: "" # a Secret whose secrets.key encrypts Alertmanager configurations in them; otherwise they are left out
 

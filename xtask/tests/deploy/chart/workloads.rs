@@ -57,7 +57,7 @@ fn imports_have_a_writable_tmp_unless_the_values_mount_their_own() {
 #[test]
 #[ignore = "needs helm"]
 fn the_cache_of_archive_reads_fits_its_volume_and_the_limits() {
-    let limited = "querier: {resources: {limits: {ephemeral-storage: 2Gi}}}";
+    let limited = "querier: {resources: {limits: {ephemeral-storage: 3500Mi}}}";
     for (values, cache, volume, request) in [
         ("archive: {url: 's3://a'}", &["3GiB"][..], "12Gi", Some("4Gi")),
         ("archive: {url: 's3://a', cacheGi: 20}", &["20GiB"], "21Gi", Some("21Gi")),
