@@ -1,7 +1,7 @@
-//! The part of a selection that is evicted.
+//! The evicted part of a selection.
 //!
-//! Which pages may have something of it is decided under the lock, when the selection reaches them. They are read afterwards,
-//! one by one and without the lock, as they were at that instant: writes do not wait for a query's disk.
+//! A selection chooses candidate pages under the lock, when it reaches them. It then reads them one by one and without the lock,
+//! as they were at that instant, so writes do not wait for a query's disk reads.
 
 use std::collections::VecDeque;
 use std::hash::Hash as _;

@@ -58,7 +58,7 @@ struct Texts<'a> {
     hidden: HiddenSeries,
 }
 
-/// What is wanted of the series of one search. They have all existed since then, so equal numbers mean equal pairs and names.
+/// The state of one search in one head. Its series have all existed since it began, so equal numbers mean equal pairs and names.
 struct HeadTexts {
     tenant: TenantNumber,
     /// The label whose values are wanted; `None` for names.
@@ -203,7 +203,7 @@ impl<'a> Texts<'a> {
         Ok(())
     }
 
-    /// What is wanted of a head with this state; `None` if it has nothing.
+    /// Begins the search in a head. Returns `None` if the head lacks the tenant, the label or the time range.
     fn begin(&mut self, state: &State) -> Option<HeadTexts> {
         self.range = state.held(self.request.range);
         let tenant = state.index.find_tenant(self.request.tenant.as_str());

@@ -35,7 +35,7 @@ pub(super) type Charge<'a> = &'a mut dyn FnMut(usize) -> Result<(), OpError>;
 /// The labels of series while they are gathered.
 struct SeriesList<'a> {
     found: Vec<Labels>,
-    /// What they take in memory.
+    /// The memory of `found`.
     bytes: usize,
     bytes_max: usize,
     charge: Charge<'a>,

@@ -40,7 +40,7 @@ enum PairCondition {
     Forbids { pairs: Vec<PairId> },
 }
 
-/// What a search does about matchers that have to inspect many label values.
+/// A search's policy for matchers that have to inspect many label values.
 #[derive(Debug, Clone, Copy)]
 enum ManyValues {
     /// It defers those that have far more values than there are candidates.

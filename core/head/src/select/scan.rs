@@ -222,7 +222,7 @@ impl<'a> HeadScan<'a> {
         &self.selection
     }
 
-    /// Its series.
+    /// The selected series that this scan covers.
     pub(crate) fn series(&self) -> &[SelectedSeries] {
         &self.selection.series[self.places.clone()]
     }

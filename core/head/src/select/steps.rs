@@ -97,7 +97,7 @@ impl Head {
     /// As [`Head::read_in_steps`], for an attempt that may fail for other reasons too.
     ///
     /// # Errors
-    /// Those of `attempt`.
+    /// When `attempt` fails.
     pub(crate) fn try_read_in_steps<'a, T>(
         &'a self,
         mut attempt: impl FnMut(&mut SteppedRead<'a>) -> Result<T, OpError>,

@@ -23,7 +23,7 @@ pub struct RangeMerger<'a> {
     roster: SharedRoster,
     /// For each range, the positions of its series in `roster`.
     positions: Vec<Vec<u32>>,
-    /// What was charged for these two.
+    /// The memory charged for `roster` and `positions`.
     table_bytes: usize,
     /// Started with the first tile, because a worker may bind several partitions before it runs one.
     reduction: Option<Reduction<'a>>,

@@ -89,7 +89,7 @@ impl SnapshotBuilder {
         self.finish(|_, _| {}).await.map(drop)
     }
 
-    /// Makes the checkpoint durable, and tells whoever waits for it.
+    /// Makes the checkpoint durable, and notifies its waiters.
     ///
     /// # Errors
     /// When there is no checkpoint.

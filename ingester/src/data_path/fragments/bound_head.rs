@@ -30,7 +30,7 @@ pub(super) struct BoundHead<'a> {
     took: Duration,
 }
 
-/// What there is to compute for a head.
+/// The work of a fragment in one head.
 enum HeadWork<'a> {
     Nothing,
     OnePass(BoundFragment<'a>),

@@ -34,7 +34,7 @@ pub(super) enum Turn<T, R> {
     Computed(R),
 }
 
-/// What the threads of one head share.
+/// The state that the threads of one head share.
 struct SharedRanges<'a, T, R> {
     rt: &'a JobRt<'a>,
     compute: &'a (dyn Fn(T) -> Result<R, OpError> + Sync),

@@ -45,7 +45,7 @@ const PROBED_BYTES_MAX: usize = 4 << 20;
 /// The assumed size of a native histogram in a result: that of about 120 buckets.
 const HISTOGRAM_BYTES: usize = 1 << 10;
 
-/// Which selections are divided, and where. A change alters the rounding of aggregations.
+/// The thresholds and sizes for dividing selections. A change alters the rounding of aggregations.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RangeSizes {
     /// The refs in one range.

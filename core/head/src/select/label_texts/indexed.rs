@@ -12,7 +12,7 @@ use crate::select::matching::COPIED_PER_LOOK;
 use crate::select::steps::{PairWalk, REPORTED_ITEMS, SERIES_UNDER_LOCK, SteppedRead};
 use crate::state::State;
 
-/// What a value takes in all: it is inserted once, and looked up in a few heads.
+/// The total cost of a value: it is inserted once, and looked up in a few heads.
 const VALUE_LOOKS: u64 = INSERT_LOOKS + 5;
 
 /// The series of a pair, and its evicted pages, that are checked in place. Longer lists are copied, and checked in steps.

@@ -57,7 +57,7 @@ impl PairFilter {
         self.may_match(pairs) && self.deferred.matches(index, pairs)
     }
 
-    /// Those of `refs` that match.
+    /// Returns the `refs` that match.
     pub(super) fn matching(&self, state: &State, refs: Vec<u32>) -> Vec<u32> {
         if self.sets.is_empty() && self.is_exact() {
             return refs;
@@ -115,7 +115,7 @@ impl PairSet {
     }
 }
 
-/// Those of `refs` whose pairs satisfy `keeps`.
+/// Returns the `refs` whose pairs satisfy `keeps`.
 #[inline]
 pub(super) fn retain_by_pairs(
     state: &State,

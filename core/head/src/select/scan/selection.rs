@@ -111,7 +111,7 @@ impl<'a> HeadSelection<'a> {
     /// `rt` is charged while they are read, and no longer.
     ///
     /// # Errors
-    /// When they cannot be read, the query may not go on, or it has to begin anew because some are gone.
+    /// When a page cannot be read, the query was stopped, or the selection must restart because series were removed.
     pub(crate) fn add_evicted(
         &mut self,
         mut evicted: EvictedSelection<'_>,

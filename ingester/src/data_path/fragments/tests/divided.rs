@@ -210,7 +210,7 @@ struct BarrierState {
     were_low: Vec<bool>,
 }
 
-/// What a range of one step is charged for its rows, from its start to its end.
+/// The memory that a range of one step reserves for its rows, from its start to its end.
 const ROW_BYTES: usize = TILE_ROWS_MAX * size_of::<f64>();
 
 impl OperatorRuntime for RangeBarrier {
