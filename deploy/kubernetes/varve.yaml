@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -69,7 +69,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -102,7 +102,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -134,7 +134,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: compactor
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -163,7 +163,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   # With two of three replicas, a partition takes no writes once another one is lost.
@@ -184,7 +184,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -203,7 +203,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -222,7 +222,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -240,7 +240,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 ---
 # Source: varve/templates/roll.yaml
@@ -251,7 +251,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 ---
 # Source: varve/templates/config.yaml
@@ -262,7 +262,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 data:
   prometheus.yml:
@@ -314,7 +314,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 data:
   slo.yml: |
@@ -886,7 +886,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # Read-only access for kubernetes_sd_configs, without Secrets.
@@ -917,7 +917,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
@@ -930,7 +930,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: varve-monitoring}
 subjects:
@@ -944,7 +944,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: varve-monitoring-zone}
 subjects:
@@ -959,7 +959,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: [varve-ingester]}
@@ -975,7 +975,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: varve-roll}
 subjects:
@@ -991,7 +991,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   clusterIP: None
@@ -1014,7 +1014,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -1034,7 +1034,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -1053,7 +1053,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -1073,7 +1073,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -1094,7 +1094,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
     spec:
       serviceAccountName: varve
       # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
@@ -1122,7 +1122,7 @@ spec:
               app.kubernetes.io/component: gateway
       containers:
         - name: varve
-          image: "varve:0.5.0"
+          image: "varve:0.6.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
@@ -1190,7 +1190,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -1211,7 +1211,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
     spec:
       serviceAccountName: varve
       # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
@@ -1239,7 +1239,7 @@ spec:
               app.kubernetes.io/component: querier
       containers:
         - name: varve
-          image: "varve:0.5.0"
+          image: "varve:0.6.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
@@ -1310,7 +1310,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -1331,7 +1331,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
     spec:
       serviceAccountName: varve
       # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
@@ -1359,7 +1359,7 @@ spec:
               app.kubernetes.io/component: ruler
       containers:
         - name: varve
-          image: "varve:0.5.0"
+          image: "varve:0.6.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
@@ -1427,7 +1427,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   serviceName: varve-ingester
@@ -1456,7 +1456,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
     spec:
       serviceAccountName: varve
       # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
@@ -1494,7 +1494,7 @@ spec:
       initContainers:
         # Kubernetes copies the zone to a label of the pod only since 1.35.
         - name: zone
-          image: "varve:0.5.0"
+          image: "varve:0.6.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [kubernetes, zone, --node=$(NODE), --output=/run/varve/zone]
@@ -1506,7 +1506,7 @@ spec:
             - {name: varve-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: varve
-          image: "varve:0.5.0"
+          image: "varve:0.6.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
@@ -1585,7 +1585,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: roll
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   activeDeadlineSeconds: 3660
@@ -1598,7 +1598,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
     spec:
       restartPolicy: Never
       serviceAccountName: varve-roll
@@ -1608,7 +1608,7 @@ spec:
       securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       containers:
         - name: varve
-          image: "varve:0.5.0"
+          image: "varve:0.6.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args:
@@ -1631,7 +1631,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -1646,7 +1646,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -1661,7 +1661,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -1679,7 +1679,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -1696,7 +1696,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -1714,7 +1714,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -1733,7 +1733,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: certificates
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -1749,7 +1749,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
     spec:
       restartPolicy: Never
       serviceAccountName: varve-certificates
@@ -1759,7 +1759,7 @@ spec:
       securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       containers:
         - name: varve
-          image: "varve:0.5.0"
+          image: "varve:0.6.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args:
@@ -1787,7 +1787,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: prepare
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -1803,7 +1803,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
     spec:
       restartPolicy: Never
       serviceAccountName: varve-prepare
@@ -1813,7 +1813,7 @@ spec:
       securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       containers:
         - name: varve
-          image: "varve:0.5.0"
+          image: "varve:0.6.0"
           imagePullPolicy: IfNotPresent
           securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args:
