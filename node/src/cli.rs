@@ -77,7 +77,7 @@ enum Command {
     #[command(subcommand)]
     Cluster(cluster::Cluster),
 
-    /// Inspect the archive. These commands read the store directly and do not require a running node.
+    /// Inspect the archive, or restore it or a backup. These commands use the store directly and do not require a running node.
     #[command(subcommand)]
     Archive(archive::Archive),
 

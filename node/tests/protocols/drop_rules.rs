@@ -58,7 +58,7 @@ fn write_all(node: &Varve, prefix: &str, timestamp: i64) {
 fn documented_limits() -> String {
     let queries = snippet(PAGE, "blocked_queries");
     let (_, queries) = queries.split_once("anonymous:\n").expect("the example has this tenant");
-    snippet(PAGE, "regex: debug_") + queries
+    snippet(PAGE, "regex: queue_") + queries
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn rules_apply_to_all_protocols_and_follow_reloads() {
         let (status, body) = client.post("/-/reload").expect("the node responds");
         assert_eq!(status == 200, text != invalid, "{body}");
         let at_ms = start_ms + second * 1_000;
-        for (prefix, is_dropped) in [("debug", has_rules), ("app", false)] {
+        for (prefix, is_dropped) in [("queue", has_rules), ("app", false)] {
             write_all(&node, prefix, at_ms);
             let query = format!("{{__name__=~'{prefix}_.*'}}[500ms]");
             let stored = client.matrix(&query, at_ms).expect("it is not blocked").len();

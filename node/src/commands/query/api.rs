@@ -178,10 +178,7 @@ impl<'a> QueryApi<'a> {
             }
             (StatusCode::UNAUTHORIZED, error) => {
                 let error = error.map(|it| it + "; ").unwrap_or_default();
-                format!(
-                    "{error}check the tenant, and provide credentials with {}",
-                    self.credentials_flag
-                )
+                format!("{error}check the tenant, and the credentials in {}", self.credentials_flag)
             }
             (_, Some(error)) => error,
             (_, None) => reason_outside_envelope(*status, response.message()),
