@@ -19,7 +19,7 @@ use crate::select::scan::in_range;
 use crate::select::steps::{Outdated, SERIES_UNDER_LOCK, SteppedRead, end_step, step_len};
 use crate::state::State;
 
-/// A list with a lower limit still gathers this many series. If no more match, it has the first in sorted order.
+/// A list with a lower limit still gathers this many series, so that a small selection yields the first in sorted order.
 const GATHERED_MIN: usize = 1024;
 
 /// Series and label values that may be checked for a list at once, in all heads together. Listing a series takes about a

@@ -111,7 +111,7 @@ impl<'a> HeadSelection<'a> {
     /// `rt` is charged while they are read, and no longer.
     ///
     /// # Errors
-    /// When a page cannot be read, the query was stopped, or the selection must restart because series were removed.
+    /// When a page cannot be read, the query was canceled or exceeds a limit, or the selection is outdated and must restart.
     pub(crate) fn add_evicted(
         &mut self,
         mut evicted: EvictedSelection<'_>,

@@ -78,7 +78,7 @@ impl ArchiveClient {
         let Some(series) = or_empty(series).await?.pop() else { return Ok(None) };
         let matchers = series.iter().map(|(name, value)| Matcher::equal(name, value)).collect();
         let selection = StoredSelection { tenants: tenant.clone().into(), matchers, range };
-        // The matchers also select series with further labels, but this one is the first.
+        // The matchers also select series with further labels. The page omits those that follow this one; any other will do.
         let page = StoredPart::Page(SeriesPage { after: None, until: Some(series) });
         let messages = self.run_unchecked(selection.fragment(page)).await?;
         let rt = LocalRuntime::new(Account::nobody());
