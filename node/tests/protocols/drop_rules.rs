@@ -58,7 +58,7 @@ fn write_all(node: &Varve, prefix: &str, timestamp: i64) {
 fn documented_limits() -> String {
     let queries = snippet(PAGE, "blocked_queries");
     let (_, queries) = queries.split_once("anonymous:\n").expect("the example has this tenant");
-    snippet(PAGE, "regex: queue_") + queries
+    snippet(PAGE, "  regex: queue_") + queries
 }
 
 #[test]
