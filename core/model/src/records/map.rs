@@ -12,7 +12,7 @@ use super::{
     owner_key,
 };
 
-/// Changes that are remembered for followers. Whoever has missed more reads everything anew.
+/// The number of changes that are remembered. A follower that has missed more reloads all records.
 const CHANGES_MAX: usize = 1 << 16;
 
 /// Records by key.
@@ -35,6 +35,8 @@ pub struct RecordMap {
 struct Stored {
     value: Bytes,
     revision: u64,
+    /// The revision that added the key; 0 if the record came from a checkpoint, which does not store it.
+    created: u64,
 }
 
 impl RecordMap {
@@ -50,8 +52,10 @@ impl RecordMap {
         self.check(&write)?;
         let mut changed = Vec::new();
         for (key, value) in write.puts {
-            if self.records.get(&*key).is_none_or(|known| known.value != value) {
-                changed.push(self.put(Record { key: key.into(), value, revision }));
+            let known = self.records.get(&*key);
+            if known.is_none_or(|known| known.value != value) {
+                let created = known.map_or(revision, |known| known.created);
+                changed.push(self.put(Record { key: key.into(), value, revision }, created));
             }
         }
         for key in write.deletes {
@@ -106,10 +110,11 @@ impl RecordMap {
         self.records.get(key).map_or(0, |known| known.revision)
     }
 
-    fn put(&mut self, Record { key, value, revision }: Record) -> Arc<str> {
+    fn put(&mut self, Record { key, value, revision }: Record, created: u64) -> Arc<str> {
         self.bytes += key.len() + value.len();
         self.tenants.add(&key, key.len() + value.len());
-        if let Some(before) = self.records.insert(Arc::clone(&key), Stored { value, revision }) {
+        let stored = Stored { value, revision, created };
+        if let Some(before) = self.records.insert(Arc::clone(&key), stored) {
             self.release(&key, &before);
         }
         key
@@ -130,7 +135,7 @@ impl RecordMap {
 
     /// Takes a record from a checkpoint.
     pub fn restore(&mut self, record: Record) {
-        self.put(record);
+        self.put(record, 0);
     }
 
     /// Forgets what has changed up to `revision`, at which everything was restored.
@@ -177,6 +182,12 @@ impl RecordMap {
     #[must_use]
     pub fn get(&self, key: &str) -> Option<Record> {
         self.records.get_key_value(key).map(|(key, stored)| stored.record(key))
+    }
+
+    /// The revision that last added `key`; 0 if this replica has not applied that write, or the record does not exist.
+    #[must_use]
+    pub fn created(&self, key: &str) -> u64 {
+        self.records.get(key).map_or(0, |known| known.created)
     }
 
     /// The records whose keys begin with `prefix`, in the order of their keys.

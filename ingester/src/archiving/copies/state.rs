@@ -9,7 +9,7 @@ use archive::copies::{
 };
 use chassis::problems::ProblemKind;
 use futures::FutureExt as _;
-use model::records::{OWNER_PREFIX, Record, RecordEvent, UNIT_PREFIX};
+use model::records::{OWNER_PREFIX, RecordEvent, UNIT_PREFIX};
 use model::{Failure, PartitionId, TimestampMs};
 use tokio::time::Instant;
 
@@ -222,17 +222,19 @@ fn read_state(
     taken_ms: TimestampMs,
     created: &Creations,
 ) -> ClusterState {
-    let (mut records, revision): (Vec<Record>, u64) =
-        local.group.machine().records(|map, revision| (map.below("").collect(), revision));
-    records.retain(|record| !record.key.starts_with(OWNER_PREFIX));
-    let revisions = records.iter().map(|record| {
-        let created = created.get(&*record.key).copied().unwrap_or(record.revision);
+    let (records, revision) = local.group.machine().records(|map, revision| {
+        let copied = map.below("").filter(|record| !record.key.starts_with(OWNER_PREFIX));
+        (Vec::from_iter(copied.map(|record| (map.created(&record.key), record))), revision)
+    });
+    let revisions = records.iter().map(|(added, record)| {
+        // A record may have been deleted and added again since the last copy.
+        let created = created.get(&*record.key).map_or(record.revision, |known| *known.max(added));
         (record.key.to_string(), RecordRevisions { created, changed: record.revision })
     });
     let meta = archiver.node.meta.group.machine();
     ClusterState {
         revisions: revisions.collect(),
-        records: records.into_iter().map(|it| (it.key.to_string(), it.value)).collect(),
+        records: records.into_iter().map(|(_, it)| (it.key.to_string(), it.value)).collect(),
         features: features(archiver),
         taken_ms,
         revision: Some(revision),

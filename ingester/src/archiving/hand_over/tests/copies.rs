@@ -252,6 +252,39 @@ async fn a_node_copies_changed_records_without_waiting_for_the_interval_while_it
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_was_deleted_and_added_between_two_copies_survives_a_rollback() {
+    let [folder, older] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let archive = TestArchive::new("memory:");
+    let execute = async |node: &Node, write: &RecordWrite| {
+        let command = encode_record_write(write).into();
+        node.ingester.partitions()[0].group.execute(command).await.unwrap();
+    };
+    let copy_now = async |node: &Node| {
+        node.ingester.archiver().copy_now(Some(&archive.store)).await.unwrap();
+    };
+    let key = "silence/a/1".to_owned();
+    let put = RecordWrite { puts: vec![(key.clone(), "x".into())], ..RecordWrite::default() };
+
+    let node = Node::start(folder.path(), &archive).await;
+    execute(&node, &put).await;
+    copy_now(&node).await;
+    execute(&node, &RecordWrite { deletes: vec![key.clone()], ..RecordWrite::default() }).await;
+    node.stop().await;
+    copy(folder.path(), older.path());
+
+    let node = Node::start(folder.path(), &archive).await;
+    execute(&node, &put).await;
+    copy_now(&node).await;
+    node.stop().await;
+
+    let node = Node::start(older.path(), &archive).await;
+    copy_now(&node).await;
+    let restored = node.ingester.partitions()[0].group.machine().records(|map, _| map.get(&key));
+    assert_eq!(restored.map(|record| record.value), Some("x".into()));
+    node.stop().await;
+}
+
 /// A store that takes hours to respond.
 #[derive(Debug)]
 struct Stalled;
