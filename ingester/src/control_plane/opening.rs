@@ -245,9 +245,9 @@ impl Opener {
             progress.replaying(Replay { done, total });
             Ok::<_, Error>(group.map(|group| (partition.id, group)))
         };
-        self.memory.set_concurrent(true);
+        self.memory.begin_concurrent(self.raft.storage().log().size_bytes());
         let mut opened = futures::future::join_all(here.iter().copied().map(&open_one)).await;
-        self.memory.set_concurrent(false);
+        self.memory.end_concurrent();
         for (at, partition) in here.into_iter().enumerate() {
             if !lacks_memory(&opened[at]) {
                 continue;

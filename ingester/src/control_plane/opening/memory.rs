@@ -1,12 +1,12 @@
 //! Loads partitions within the memory of the process.
 //!
-//! A start loads all partitions at once, until new series would be refused. It then loads the remaining ones one at a time,
-//! up to the ceiling of queries. If one may not fit, the open chunks of the others are sealed first. So a node needs room for
-//! its series, and for the open chunks of only one partition.
+//! A start loads all partitions at once, until new series would be refused or replaying the logs may not fit. It then loads the
+//! remaining ones one at a time, up to the ceiling of queries. If one may not fit, the open chunks of the others are sealed
+//! first. So a node needs room for its series, and for the open chunks of only one partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use chassis::memory::{MemoryLevel, ProcessMemory, needed_bytes};
@@ -43,31 +43,60 @@ pub(super) struct ReplicaMemory {
     memory: ProcessMemory,
     /// Whether all partitions are being loaded at once. They then leave room for replaying their logs.
     is_concurrent: AtomicBool,
+    /// The size of all logs at the start.
+    log_bytes: AtomicU64,
     /// The series of each partition's checkpoint.
     series: Mutex<BTreeMap<PartitionId, u64>>,
 }
 
 impl LoadBudget for ReplicaMemory {
     fn is_exhausted(&self) -> bool {
-        let is_concurrent = self.is_concurrent.load(Ordering::Relaxed);
-        let level = if is_concurrent { MemoryLevel::Series } else { MemoryLevel::Queries };
-        self.memory.bytes_below(level) == 0
+        let free_bytes = self.memory.bytes_below(MemoryLevel::Queries);
+        if !self.is_concurrent.load(Ordering::Relaxed) {
+            return free_bytes == 0;
+        }
+        let Some(limit_bytes) = self.memory.limit_bytes() else { return false };
+        let loaded_bytes = limit_bytes.saturating_sub(self.memory.bytes_below(MemoryLevel::Writes));
+        self.memory.bytes_below(MemoryLevel::Series) == 0
+            || free_bytes < replay_bytes(loaded_bytes, self.log_bytes.load(Ordering::Relaxed))
     }
+}
+
+/// The memory that replaying a log may add to loaded checkpoints.
+///
+/// Open chunks are about half of what is loaded, and their buffers grow by half. The log's share is capped, because a log that
+/// is kept for another replica is mostly not replayed.
+fn replay_bytes(loaded_bytes: u64, log_bytes: u64) -> u64 {
+    loaded_bytes / 4 + log_bytes.min(loaded_bytes)
 }
 
 impl ReplicaMemory {
     pub(super) fn new(memory: ProcessMemory) -> Arc<Self> {
-        Arc::new(Self { memory, is_concurrent: AtomicBool::new(false), series: Mutex::default() })
+        Arc::new(Self {
+            memory,
+            is_concurrent: AtomicBool::new(false),
+            log_bytes: AtomicU64::new(0),
+            series: Mutex::default(),
+        })
     }
 
-    pub(super) fn set_concurrent(&self, is_concurrent: bool) {
-        self.is_concurrent.store(is_concurrent, Ordering::Relaxed);
+    /// Begins loading all partitions at once, on a node whose log has `log_bytes`.
+    pub(super) fn begin_concurrent(&self, log_bytes: u64) {
+        self.log_bytes.store(log_bytes, Ordering::Relaxed);
+        self.is_concurrent.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a partition whose loading was canceled is expected to fit now.
+    pub(super) fn end_concurrent(&self) {
+        self.is_concurrent.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether a partition whose loading was canceled is expected to fit now, with its log.
     pub(super) fn has_room_for(&self, partition: PartitionId) -> bool {
-        let series = self.series.lock().get(&partition).copied().unwrap_or_default();
-        self.memory.bytes_below(MemoryLevel::Queries) >= series * SERIES_BYTES
+        let series = self.series.lock();
+        let loaded_bytes = series.get(&partition).copied().unwrap_or_default() * SERIES_BYTES;
+        let log_bytes = self.log_bytes.load(Ordering::Relaxed) / series.len().max(1) as u64;
+        let needed_bytes = loaded_bytes + replay_bytes(loaded_bytes, log_bytes);
+        self.memory.bytes_below(MemoryLevel::Queries) >= needed_bytes
     }
 
     /// Loads the checkpoint of a partition. It blocks.
@@ -137,5 +166,50 @@ async fn await_sealed(group: &Group<Head>) {
         if !group.leads() || timeout_at(deadline, seal_pages(group, pages)).await != Ok(true) {
             sleep(POLL_INTERVAL).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a process with a ceiling of 1,000 MiB stops loading at `RESIDENT_MIB`.
+    fn is_exhausted<const RESIDENT_MIB: u64>(concurrent_log_mib: Option<u64>) -> bool {
+        let process = ProcessMemory::measured_by(1_000 << 20, || Some(RESIDENT_MIB << 20));
+        let memory = ReplicaMemory::new(process);
+        if let Some(log_mib) = concurrent_log_mib {
+            memory.begin_concurrent(log_mib << 20);
+        }
+        memory.is_exhausted()
+    }
+
+    #[test]
+    fn concurrent_loads_leave_room_for_the_replay() {
+        assert!(!is_exhausted::<700>(Some(100)));
+        assert!(is_exhausted::<700>(Some(200)));
+        assert!(is_exhausted::<850>(Some(0)));
+    }
+
+    #[test]
+    fn a_node_that_needs_two_fifths_of_its_memory_loads_concurrently_with_any_log() {
+        assert!(!is_exhausted::<400>(Some(50_000)));
+    }
+
+    #[test]
+    fn chunks_are_sealed_first_if_a_partition_fits_only_without_its_log() {
+        let memory =
+            ReplicaMemory::new(ProcessMemory::measured_by(1_000 << 20, || Some(600 << 20)));
+        memory.series.lock().extend([0, 1].map(|id| (PartitionId(id), 300_000)));
+        for (log_mib, has_room) in [(20, true), (200, false)] {
+            memory.begin_concurrent(log_mib << 20);
+            memory.end_concurrent();
+            assert_eq!(memory.has_room_for(PartitionId(1)), has_room, "{log_mib} MiB");
+        }
+    }
+
+    #[test]
+    fn a_single_load_may_reach_the_ceiling() {
+        assert!(!is_exhausted::<990>(None));
+        assert!(is_exhausted::<1_000>(None));
     }
 }
