@@ -136,7 +136,9 @@ impl QueryEngine {
             let limiter = Arc::new(limiter.with(recorder, cache_use));
             let _stop = limiter.stop().clone().drop_guard();
             let outcome = finish_by(deadline, work(Arc::clone(&limiter))).await;
-            outcome.map_err(|failure| self.explain_timeout(failure, &limiter))
+            outcome
+                .map_err(|failure| self.explain_timeout(failure, &limiter))
+                .map_err(|failure| self.pool.explain_exhaustion(failure, limiter.memory()))
         };
         let count = |failure: &Failure| self.shared.metrics.count_failure(failure.id);
         outcome.await.inspect_err(count)

@@ -50,6 +50,20 @@ async fn memory() {
 }
 
 #[tokio::test]
+async fn a_list_that_fills_the_pool_alone_is_not_asked_to_retry() {
+    let series = (0..30_000).map(|i: i32| {
+        (labels(&[("__name__", "m"), ("i", &i.to_string())]), vec![(T0 * 1000, 1.0)])
+    });
+    let config = Config { total_memory_bytes_max: 1 << 20, ..Config::default() };
+    let fixture = Fixture::with_config(MemoryIngesters::new(2, series.collect::<Vec<_>>()), config);
+    let (status, body) = fixture.get("/api/v1/series", &[("match[]", "m")]).await;
+    assert_eq!(status, 503, "{body:.200}");
+    assert!(body.contains("all queries share 1048576") && !body.contains("retry"), "{body}");
+    let (status, body) = fixture.get("/api/v1/series", &[("match[]", "m"), ("limit", "10")]).await;
+    assert_eq!(status, 200, "{body}");
+}
+
+#[tokio::test]
 async fn only_values_that_exist_and_are_held_count_as_samples() {
     let series = (0..400).map(|i: i32| {
         (labels(&[("__name__", "m"), ("i", &i.to_string())]), vec![(T0 * 1000, 1.0)])
