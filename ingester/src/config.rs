@@ -208,7 +208,8 @@ impl Config {
     }
 
     /// The memory limit of a fragment of a query.
-    pub(crate) fn query_bytes(&self) -> u64 {
+    #[must_use]
+    pub fn query_bytes(&self) -> u64 {
         match self.query_bytes_max {
             0 => {
                 let defaults = MachineDefaults::within(Some(self.memory_limit_bytes()));

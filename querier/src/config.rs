@@ -145,14 +145,17 @@ pub struct Config {
 
 impl Config {
     /// Memory of all queries together: as set, or what suits the machine.
-    pub(crate) fn total_memory_bytes(&self) -> usize {
+    #[must_use]
+    pub fn total_memory_bytes(&self) -> usize {
         match self.total_memory_bytes_max {
             0 => MachineDefaults::current().queries_bytes,
             bytes => bytes,
         }
     }
 
-    fn query_memory_bytes(&self) -> usize {
+    /// The memory limit of one query.
+    #[must_use]
+    pub fn query_memory_bytes(&self) -> usize {
         match self.query_memory_bytes_max {
             0 if self.total_memory_bytes_max == 0 => {
                 sizing::query_bytes(MachineDefaults::within(self.memory_limit_bytes).queries_bytes)

@@ -64,7 +64,12 @@ pub struct ClusterConfig {
 
     /// Maximum rate at which this node sends copies of partitions to other nodes. The rest of the network and the disk is left
     /// to writes.
-    #[arg(long = "cluster.copy-bytes-per-second", value_parser = parse_bytes::<u64>, default_value_t = COPY_BYTES_PER_SECOND)]
+    #[arg(
+        long = "cluster.copy-bytes-per-second",
+        value_name = "BYTES",
+        value_parser = parse_bytes::<u64>,
+        default_value_t = COPY_BYTES_PER_SECOND
+    )]
     pub copy_bytes_per_second: u64,
 
     /// Failure domain of the node, such as its rack: replicas of a partition go to different zones.

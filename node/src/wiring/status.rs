@@ -142,6 +142,17 @@ impl Status {
                 flags.insert(name.to_owned(), default.to_string());
             }
         }
+        // For these flags, 0 selects a default that follows the machine.
+        for (name, bytes) in [
+            ("ingester.memory-limit", ingester.memory_limit_bytes()),
+            ("ingester.query-bytes-max", ingester.query_bytes()),
+            ("query.memory-bytes-max", config.querier.query_memory_bytes() as u64),
+            ("query.total-memory-bytes-max", config.querier.total_memory_bytes() as u64),
+        ] {
+            if let Some(value) = flags.get_mut(name).filter(|value| *value == "0") {
+                *value = bytes.to_string();
+            }
+        }
         Self {
             started_ms: clock.now_ms(),
             clock,

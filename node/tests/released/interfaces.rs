@@ -41,6 +41,14 @@ fn the_status_shows_the_defaults_of_numeric_flags() {
     ] {
         assert!(flags[name].as_str().unwrap().parse::<u64>().is_ok(), "{name}");
     }
+    for name in [
+        "ingester.memory-limit",
+        "ingester.query-bytes-max",
+        "query.memory-bytes-max",
+        "query.total-memory-bytes-max",
+    ] {
+        assert!(flags[name].as_str().unwrap().parse::<u64>().unwrap() >= 1 << 20, "{name}");
+    }
 }
 
 #[test]
