@@ -1580,7 +1580,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: varve-roll-0e121dbd
+  name: varve-roll-1ea8760a
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
