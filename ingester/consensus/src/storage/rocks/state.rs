@@ -36,9 +36,10 @@ const KEY_TAIL_BYTES: usize = 32;
 const CHUNK_FILE_BYTES: u64 = 16 << 20;
 /// The size of level 1, in write buffers. Each compaction of level 0 rewrites it, so it is kept small.
 const CHUNK_LEVEL1_BUFFERS: u64 = 8;
-/// Late rows and backfills leave a file in level 1 for each window. They are moved down when the level has this many
-/// times the files that its size needs.
-const CHUNK_LEVEL1_FILES_FACTOR: u64 = 4;
+/// Late rows and backfills leave a small file in level 1 for each window. Above this number, they are moved down.
+const SMALL_LEVEL1_FILES_MAX: usize = 16;
+/// A file below this size is small. The number of larger ones is limited by the size of the level.
+const SMALL_FILE_BYTES: u64 = CHUNK_FILE_BYTES / 4;
 /// How many are moved with one reclaimed window.
 const MOVED_FILES_MAX: usize = 128;
 /// Writes slow down when level 0 has this many files. Series that began together seal their chunks in the same scrape, which
@@ -73,7 +74,6 @@ const POISON_FOLDER: &str = "poison";
 pub(crate) struct RocksState {
     pub(super) database: Arc<DB>,
     poison: Poison,
-    level1_files_max: u64,
     /// The key from which chunks must be verified before the next reclaim. Locked throughout a reclaim, because a manual
     /// compaction that changes levels would cancel a concurrent one.
     unverified_from: Mutex<Option<Vec<u8>>>,
@@ -117,7 +117,6 @@ impl RocksState {
         Ok(Self {
             database,
             poison,
-            level1_files_max: CHUNK_LEVEL1_FILES_FACTOR * level1_bytes(cache) / CHUNK_FILE_BYTES,
             unverified_from,
             level_change: Mutex::default(),
             flushing: Mutex::default(),
@@ -148,21 +147,26 @@ impl RocksState {
         cursor.status().map(drop)
     }
 
-    /// Moves all files but each replica's last out of level 1. One at a time, or RocksDB would rewrite all windows between them.
+    /// Moves the small files before each replica's last one out of level 1, if there are too many. They move one at a time, or
+    /// RocksDB would rewrite all windows between them.
     fn move_old_files(&self) -> Result<(), StorageError> {
         let (database, name) = (&self.database, Column::Chunks.name());
-        let files = database.live_files().map_err(|error| io_error("a read", database, &error))?;
-        let ranges: Vec<(Vec<u8>, Vec<u8>)> = files
-            .into_iter()
-            .filter(|file| file.level == 1 && file.column_family_name == name)
-            .filter_map(|file| file.start_key.zip(file.end_key))
+        let mut files =
+            database.live_files().map_err(|error| io_error("a read", database, &error))?;
+        files.retain(|file| file.level == 1 && file.column_family_name == name);
+        let state_id = |file: &LiveFile| file.start_key.as_deref()?.first_chunk::<8>().copied();
+        let old: Vec<(&[u8], &[u8])> = files
+            .chunk_by(|a, b| state_id(a) == state_id(b))
+            .flat_map(|files| &files[..files.len() - 1])
+            .filter(|file| (file.size as u64) < SMALL_FILE_BYTES)
+            .filter_map(|file| file.start_key.as_deref().zip(file.end_key.as_deref()))
             .collect();
-        let state_id = |key: &[u8]| key.first_chunk().copied().map(u64::from_be_bytes);
-        let replicas = ranges.chunk_by(|(a, _), (b, _)| state_id(a) == state_id(b));
-        let old = replicas.flat_map(|ranges| &ranges[..ranges.len() - 1]);
-        for (first, last) in old.take(MOVED_FILES_MAX) {
+        if old.len() <= SMALL_LEVEL1_FILES_MAX {
+            return Ok(());
+        }
+        for (first, last) in old.into_iter().take(MOVED_FILES_MAX) {
             // Moving compresses the file, and damage would fail all later flushes.
-            self.verify(Column::Chunks, &mut first.clone(), &[last.as_slice(), &[0]].concat())?;
+            self.verify(Column::Chunks, &mut first.to_vec(), &[last, &[0]].concat())?;
             database.compact_range_cf(column(database, name), Some(first), Some(last));
         }
         Ok(())
@@ -190,10 +194,6 @@ fn has_shared_files(database: &DB) -> Result<bool, StorageError> {
     Ok(files.is_empty() || files.iter().any(is_shared))
 }
 
-const fn level1_bytes(cache: &BlockCache) -> u64 {
-    CHUNK_LEVEL1_BUFFERS * cache.sizes.write_buffer_bytes as u64
-}
-
 fn options_of(name: Column, cache: &BlockCache) -> Options {
     let mut options = column_options(cache, DBCompressionType::Lz4);
     options.set_write_buffer_size(cache.sizes.write_buffer_bytes);
@@ -213,7 +213,8 @@ fn options_of(name: Column, cache: &BlockCache) -> Options {
             options.set_level_zero_stop_writes_trigger(CHUNK_LEVEL0_FILES_STOP);
             options.set_target_file_size_base(CHUNK_FILE_BYTES);
             options.set_level_compaction_dynamic_level_bytes(false);
-            options.set_max_bytes_for_level_base(level1_bytes(cache));
+            let level1_bytes = CHUNK_LEVEL1_BUFFERS * cache.sizes.write_buffer_bytes as u64;
+            options.set_max_bytes_for_level_base(level1_bytes);
             // The library has no setters for these.
             let text = format!(
                 "{CHUNK_TABLES};sst_partitioner_factory=\
@@ -351,7 +352,7 @@ impl StateStore for RocksState {
             let _level_change = self.level_change.lock();
             self.database.compact_range_cf_opt(handle, Some(from), Some(last), &options);
         }
-        if name == Column::Chunks && files(1) > self.level1_files_max {
+        if name == Column::Chunks {
             self.move_old_files()?;
         }
         Ok(())

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use chassis::sizing::MachineDefaults;
+
 use super::*;
 
 const ROW_BYTES: usize = 20_000;
@@ -56,20 +58,40 @@ fn rows_are_compressed_once_their_window_is_reclaimed() {
     assert_eq!(scan(store, name, &(start(1)..start(2)), usize::MAX), [(start(1), (7, ROW_BYTES))]);
 }
 
-#[test]
-fn late_rows_leave_a_limited_number_of_files_in_level_1() {
-    let subject = Rocks::open(tempfile::tempdir().unwrap());
-    let store = &subject.store;
-    let put = |window| Change::Put(Column::Chunks, key(1, window, 0), (7, 1));
-    let files_after = |window| {
-        write(store, &[put(window)]);
+/// The number of files in level 1 after a reclaim whose flush has `late_rows`, on a machine with 64 GiB.
+fn level1_files_after(late_rows: &[Change]) -> u64 {
+    let folder = tempfile::tempdir().unwrap();
+    let cache = BlockCache::sized(MachineDefaults::of(16, 64 << 30));
+    let store = &RocksState::open(&folder.path().join("db"), &cache).unwrap();
+    let reclaim = |window| {
+        write(store, &[small_row(1, window)]);
         store.reclaim(Column::Chunks, &key(1, window, 0), &key(1, window + 1, 0)).unwrap();
-        property(&store.database, Column::Chunks.name(), &num_files_at_level(1))
     };
-    assert_eq!(files_after(100), 0);
-    write(store, &(0..10).chain(200..210).map(put).collect::<Vec<_>>());
-    assert_eq!(files_after(101), 1);
-    assert_eq!(scan(store, Column::Chunks, &(key(1, 0, 0)..key(2, 0, 0)), usize::MAX).len(), 22);
+    reclaim(100);
+    write(store, late_rows);
+    reclaim(101);
+    let rows = scan(store, Column::Chunks, &(key(1, 0, 0)..key(u64::MAX, 0, 0)), usize::MAX);
+    assert_eq!(rows.len(), late_rows.len() + 2);
+    property(&store.database, Column::Chunks.name(), &num_files_at_level(1))
+}
+
+fn small_row(state_id: u64, window: u32) -> Change {
+    Change::Put(Column::Chunks, key(state_id, window, 0), (7, 1))
+}
+
+#[test]
+fn late_rows_leave_only_large_files_and_the_last_one_in_level_1() {
+    let mut rows = Vec::from_iter((0..10).chain(200..210).map(|window| small_row(1, window)));
+    assert_eq!(level1_files_after(&rows), 1);
+    rows.push(Change::Put(Column::Chunks, key(1, 150, 0), (7, 5 << 20)));
+    assert_eq!(level1_files_after(&rows), 2);
+}
+
+#[test]
+fn the_last_files_of_many_replicas_do_not_count_as_left_by_late_rows() {
+    let mut rows = Vec::from_iter((1..=20).map(|id| small_row(id, 200)));
+    rows.push(small_row(1, 0));
+    assert_eq!(level1_files_after(&rows), 21);
 }
 
 #[test]
