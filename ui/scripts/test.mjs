@@ -5,7 +5,10 @@ import { once } from "node:events";
 import { readdirSync, rmSync } from "node:fs";
 import { buildSync } from "esbuild";
 
-/** Node 20 runs no TypeScript, and Node 22 no tests inside `node_modules`. Tests here still find the packages. */
+/**
+ * The tests are bundled, because Node runs neither the sources' imports without extensions nor parameter properties.
+ * Bundles in this directory still find the packages.
+ */
 const BUILT = "target/tests";
 
 /**

@@ -81,10 +81,6 @@ pub(crate) const PACKET_FAULTS: &[Need] = &[
     need("iptables", "drops packets", Sign::Program("iptables")),
 ];
 
-/// The installer of JavaScript packages.
-pub(crate) const NPM: &[Need] =
-    &[need("npm", "installs JavaScript packages", Sign::Program("npm"))];
-
 /// The browser for the tests of the web UI.
 pub(crate) const BROWSER: &[Need] =
     &[need("chromium", "shows the web UI in its tests", Sign::AnyProgram(CHROMIUM))];

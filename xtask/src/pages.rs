@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::machine::{self, CHROMIUM};
 use crate::process::succeed;
@@ -24,13 +24,9 @@ pub(crate) fn test(varve: &Path, filters: &[String]) -> Result<()> {
     succeed(&mut test)
 }
 
-/// npm, with a Node.js that is new enough.
+/// npm in the directory `ui`.
 fn npm() -> Result<Command> {
-    let node = servers::NODE_JS.provide()?.with_file_name("");
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let directories = [node].into_iter().chain(std::env::split_paths(&path));
-    let path = std::env::join_paths(directories).context("a directory's name has a colon")?;
-    let mut npm = Command::new("npm");
-    npm.current_dir(build::root().join("ui")).env("PATH", path);
+    let mut npm = servers::npm()?;
+    npm.current_dir(build::root().join("ui"));
     Ok(npm)
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cache;
-use crate::machine::{self, NPM, Need, PYTHON};
+use crate::machine::{self, Need, PYTHON};
 use crate::process::{on_path, succeed};
 
 /// The first version that is safe for an archive.
@@ -24,8 +24,9 @@ pub(crate) const CONSUL: Tool =
 pub(crate) const K6: Tool = Tool::program("k6", "sends load", "k6", "1.2.3", "version");
 pub(crate) const SCCACHE: Tool =
     Tool::program("sccache", "wraps the compiler in a test", "sccache", "0.11.0", "--version");
+/// The version is that of `engines` in `ui/package.json`. The package includes npm.
 pub(crate) const NODE_JS: Tool =
-    Tool::program("node", "runs the web UI's tests", "nodejs", "22", "--version");
+    Tool::program("node", "runs npm and JavaScript tests", "nodejs", "26", "--version");
 /// Older versions are not known to work with Cargo's separate build directory.
 pub(crate) const NEXTEST: Tool =
     Tool::program("cargo-nextest", "runs the tests", "cargo-nextest", "0.9.132", "--version");
@@ -56,7 +57,7 @@ pub(crate) const ENGINE: Tool = Tool {
 pub(crate) const MOTO: Tool =
     Tool { name: "moto", purpose: "emulates S3", source: Source::PyPi(&["moto[server]==5.2.7"]) };
 pub(crate) const AZURITE: Tool =
-    Tool { name: "azurite", purpose: "emulates Azure", source: Source::Npm("azurite@3.35.0") };
+    Tool { name: "azurite", purpose: "emulates Azure", source: Source::Npm("azurite@3.38.0") };
 pub(crate) const READERS: Tool = Tool {
     name: "duckdb",
     purpose: "reads the archive, with delta-rs and pandas",
@@ -86,7 +87,7 @@ pub(crate) const PYTHON_SENDERS: Tool = Tool {
 pub(crate) const JS_SENDER: Tool = Tool {
     name: "opentelemetry-js",
     purpose: "pushes metrics",
-    source: Source::Npm("@opentelemetry/exporter-metrics-otlp-http@0.302.0"),
+    source: Source::Npm("@opentelemetry/exporter-metrics-otlp-http@0.303.0"),
 };
 
 /// A program, or a set of libraries.
@@ -148,9 +149,8 @@ impl Tool {
     /// The system packages that the installation needs.
     pub(crate) const fn installer(self) -> &'static [Need] {
         match self.source {
-            Source::CondaForge { .. } | Source::Debian(_) => &[],
+            Source::CondaForge { .. } | Source::Npm(_) | Source::Debian(_) => &[],
             Source::PyPi(_) => PYTHON,
-            Source::Npm(_) => NPM,
         }
     }
 
@@ -189,7 +189,7 @@ impl Tool {
                 succeed(pip.args(["install", "--quiet"]).args(packages))
             }
             Source::Npm(package) => {
-                let mut npm = Command::new("npm");
+                let mut npm = npm()?;
                 npm.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(directory);
                 succeed(npm.arg(package))
             }
@@ -245,6 +245,32 @@ fn is_at_least(output: &str, minimum: &str) -> bool {
     version.is_some_and(|version| version >= numbers(minimum))
 }
 
+/// npm, with a Node.js that is new enough.
+///
+/// # Errors
+/// When Node.js cannot be installed.
+pub(crate) fn npm() -> Result<Command> {
+    let node = NODE_JS.provide()?.with_file_name("");
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let directories = [node].into_iter().chain(std::env::split_paths(&path));
+    let path = std::env::join_paths(directories).context("a directory's name has a colon")?;
+    let mut npm = Command::new("npm");
+    npm.env("PATH", path);
+    Ok(npm)
+}
+
+/// A script that starts Azurite's blob server with [`NODE_JS`]. The directory of Node.js stays off the tests' `PATH`,
+/// because its `openssl` and `zstd` would hide those of the system.
+///
+/// # Errors
+/// When Node.js or Azurite cannot be installed.
+pub(crate) fn azurite_blob() -> Result<PathBuf> {
+    let node = NODE_JS.provide()?;
+    let server = AZURITE.provide()?.join(".bin/azurite-blob");
+    let script = format!("#!/bin/sh\nexec '{}' '{}' \"$@\"\n", node.display(), server.display());
+    Ok(cache::script("azurite-blob", &script)?.join("azurite-blob"))
+}
+
 /// A script that starts moto's S3 server.
 ///
 /// # Errors
@@ -279,8 +305,8 @@ mod tests {
 
     #[test]
     fn the_node_of_debian_12_is_too_old() {
-        let versions = ["v18.19.0\n", "v20.0.0\n", "v100.1.2\n", ""];
-        assert_eq!(versions.map(|output| is_at_least(output, "20")), [false, true, true, false]);
+        let versions = ["v18.19.0\n", "v26.0.0\n", "v100.1.2\n", ""];
+        assert_eq!(versions.map(|output| is_at_least(output, "26")), [false, true, true, false]);
     }
 
     #[test]

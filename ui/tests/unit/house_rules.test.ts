@@ -2,20 +2,26 @@
 
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
-import { test } from "node:test";
-import ts from "typescript";
+import { after, test } from "node:test";
+import { isFunctionLike, type Node } from "typescript/ast";
+import { API } from "typescript/sync";
+
+/** TypeScript's parser runs in a child process. */
+const compiler = new API();
+after(() => compiler.close());
 
 function breaches(path: string, text: string): string[] {
   const lines = text.trimEnd().split("\n");
   const found = lines.flatMap((line, i) => (line.length > 120 ? `${path}:${i + 1}: has more than 120 characters` : []));
   if (lines.length > 500) found.push(`${path}:1: has more than 500 lines`);
   if (!/^\/[/*] /.test(text)) found.push(`${path}:1: does not say what it is`);
-  const source = ts.createSourceFile(path, path.endsWith(".css") ? "" : text, ts.ScriptTarget.Latest);
+  if (path.endsWith(".css")) return found;
+  using parsed = compiler.createSourceFile(path, text);
+  const source = parsed.sourceFile;
   const lineOf = (position: number) => source.getLineAndCharacterOfPosition(position).line + 1;
-  const look = (node: ts.Node) => {
+  const look = (node: Node) => {
     const first = lineOf(node.getStart(source));
-    if (ts.isFunctionLike(node) && lineOf(node.end) - first >= 70)
-      found.push(`${path}:${first}: has more than 70 lines`);
+    if (isFunctionLike(node) && lineOf(node.end) - first >= 70) found.push(`${path}:${first}: has more than 70 lines`);
     node.forEachChild(look);
   };
   look(source);

@@ -57,7 +57,7 @@ impl Prerequisites {
     }
 
     pub(super) fn with_browser(mut self) -> Self {
-        self.packages.extend([machine::NPM, machine::BROWSER, machine::SCRAPED]);
+        self.packages.extend([machine::BROWSER, machine::SCRAPED]);
         self.tools.extend([servers::NODE_JS, servers::FLASK]);
         self
     }
@@ -123,7 +123,7 @@ pub(super) fn server_variables() -> Result<Vec<(&'static str, OsString)>> {
         variables.push((name, tool.provide()?.into()));
     }
     let moto = servers::moto_server()?.with_file_name("");
-    let azurite = servers::AZURITE.provide()?.join(".bin");
+    let azurite = servers::azurite_blob()?.with_file_name("");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories = [moto, azurite].into_iter().chain(std::env::split_paths(&path));
     let path = std::env::join_paths(directories).context("a directory's name has a colon")?;
