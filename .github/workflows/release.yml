@@ -16,7 +16,7 @@ jobs:
 
   check:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
@@ -45,7 +45,7 @@ jobs:
           - {arch: aarch64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
     # The image is made from this container's Debian release. The program needs only the sysroot's glibc.
-    container: rust:1.95-trixie
+    container: rust:1.100-trixie
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5

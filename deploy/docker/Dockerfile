@@ -6,7 +6,7 @@
 # The first build takes as long as one without Docker, because it compiles RocksDB and DataFusion. Later ones find these in
 # BuildKit's cache. `cargo xtask dist` builds an equivalent image without Docker; keep deploy/docker/archive in sync.
 
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 # Debian keeps only the newest version of a package, so a pinned one would be gone after its next security update.
 # hadolint ignore=DL3008
 RUN apt-get update \

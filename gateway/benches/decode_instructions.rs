@@ -1,12 +1,7 @@
 //! Instructions of a write's stages inside the gateway, counted under valgrind: the same on any
 //! machine. One request of 2,000 samples, all series known.
 
-#![expect(
-    unused_qualifications,
-    missing_docs,
-    clippy::exit,
-    reason = "the macros write public modules and a main that exits"
-)]
+#![expect(missing_docs, reason = "the macros write public modules")]
 
 use std::hint::black_box;
 

@@ -16,7 +16,7 @@ const LABEL_RUNES_MAX: usize = 128;
 pub(crate) struct SentExemplar<'a> {
     pub(crate) timestamp_ms: TimestampMs,
     pub(crate) value: f64,
-    labels: SmallVec<[SentLabel<'a>; 4]>,
+    labels: SmallVec<SentLabel<'a>, 4>,
 }
 
 impl<'a> SentExemplar<'a> {

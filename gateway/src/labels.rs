@@ -41,7 +41,7 @@ pub(crate) struct LabelLimits {
 
 /// One series' labels as they were sent, sorted by name.
 #[derive(Debug)]
-pub(crate) struct SentLabels<'a>(SmallVec<[SentLabel<'a>; USUAL_LABELS]>);
+pub(crate) struct SentLabels<'a>(SmallVec<SentLabel<'a>, USUAL_LABELS>);
 
 /// Name and value, still unchecked.
 pub(crate) type SentLabel<'a> = (&'a [u8], &'a [u8]);
@@ -66,7 +66,7 @@ pub(crate) enum InvalidLabels<'a> {
 
 /// One series' labels, fit to be stored: sorted by name, each name once, none empty.
 #[derive(Debug)]
-pub(crate) struct CheckedLabels<'a>(SmallVec<[(&'a str, &'a str); USUAL_LABELS]>);
+pub(crate) struct CheckedLabels<'a>(SmallVec<(&'a str, &'a str), USUAL_LABELS>);
 
 impl LabelLimits {
     /// The most that can be stored.
@@ -111,7 +111,7 @@ impl<'a> SentLabels<'a> {
     pub(crate) fn gather<E>(
         labels: impl Iterator<Item = Result<SentLabel<'a>, E>>,
     ) -> Result<Self, E> {
-        let mut kept = SmallVec::<[SentLabel<'a>; USUAL_LABELS]>::new();
+        let mut kept = SmallVec::<SentLabel<'a>, USUAL_LABELS>::new();
         for label in labels {
             let label = label?;
             // One too many is enough for `check` to refuse the series.

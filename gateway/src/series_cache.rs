@@ -360,7 +360,7 @@ impl SeriesCache {
 
     /// The size at this moment.
     pub(crate) fn size(&self) -> CacheSize {
-        let tables: SmallVec<[CacheSize; SHARDS]> =
+        let tables: SmallVec<CacheSize, SHARDS> =
             self.shards.iter().map(|shard| shard.read().size()).collect();
         CacheSize {
             entries: tables.iter().map(|size| size.entries).sum(),

@@ -106,12 +106,12 @@ mod tests {
     #[test]
     fn only_the_lints_of_the_workspaces_rust_version_are_denied() {
         for (version, is_denied) in [
-            ("rustc 1.95.0 (59807616e 2026-04-14)", true),
-            ("rustc 1.95.1", true),
-            ("rustc 1.96.0", false),
-            ("rustc 1.950.0-nightly", false),
+            ("rustc 1.100.1 (20ddd0171 2026-11-25)", true),
+            ("rustc 1.100.0", true),
+            ("rustc 1.101.0", false),
+            ("rustc 1.1000.0-nightly", false),
         ] {
-            assert_eq!(lint_level_for(version, "1.95") == DENY, is_denied, "{version}");
+            assert_eq!(lint_level_for(version, "1.100") == DENY, is_denied, "{version}");
         }
     }
 

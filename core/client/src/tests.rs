@@ -149,8 +149,9 @@ fn mirror(names: &'static [&'static str]) -> Router {
         let mut lines = Vec::new();
         for name in names {
             let name = HeaderName::from_static(name);
-            let values = headers.get_all(&name).iter();
-            lines.extend(values.map(|value| format!("{name}: {}", value.to_str().unwrap())));
+            for value in headers.get_all(&name) {
+                lines.push(format!("{name}: {}", str::from_utf8(value.as_bytes()).unwrap()));
+            }
         }
         lines.join("\n")
     };

@@ -128,7 +128,7 @@ pub enum MetadataText {
 }
 
 /// The labels of a series in the page's order, with the metric name as `__name__`. Only their syntax is checked.
-pub type ExposedLabels<'a> = SmallVec<[(Cow<'a, str>, Cow<'a, str>); 16]>;
+pub type ExposedLabels<'a> = SmallVec<(Cow<'a, str>, Cow<'a, str>), 16>;
 
 /// Why a page cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -230,7 +230,7 @@ impl Histograms {
 
     /// Prepares the CPU's caches for appends to up to [`PREFETCHED_SERIES`] series.
     pub(crate) fn prefetch(&self, refs: impl Iterator<Item = u32>) {
-        let chunks: SmallVec<[&HistogramChunk; PREFETCHED_SERIES]> =
+        let chunks: SmallVec<&HistogramChunk, PREFETCHED_SERIES> =
             refs.filter_map(|series| Some(&self.of(series)?.open)).collect();
         HistogramChunk::prefetch(&chunks);
     }

@@ -125,7 +125,7 @@ impl State {
 
 /// The size of a chunk's buffer just before it is sealed, if it goes on as it has begun.
 fn full_floats(open: &XorChunk) -> Option<usize> {
-    let state = Some(open.state()).filter(|_| open.samples() >= MEASURED_SAMPLES_MIN)?;
+    let state = (open.samples() >= MEASURED_SAMPLES_MIN).then(|| open.state())?;
     let samples = full_samples(state.delta_ms);
     let later_bits = usize::from(state.body_bits).saturating_sub(FIRST_FLOAT_BITS);
     let bits = FIRST_FLOAT_BITS + later_bits * samples / open.samples();

@@ -28,7 +28,7 @@ pub(crate) struct StartRun {
 pub(crate) struct SeriesStarts {
     /// Of the samples that came in order: those of the open chunk, and of the newest sample once its
     /// chunk is sealed.
-    pub(crate) open: SmallVec<[StartRun; 1]>,
+    pub(crate) open: SmallVec<StartRun, 1>,
     /// Of the late ones, one run each.
     pub(crate) late: Vec<StartRun>,
 }

@@ -1,11 +1,6 @@
 //! Instructions of the XOR chunk's two loops, counted under valgrind: the same on any machine.
 
-#![expect(
-    unused_qualifications,
-    missing_docs,
-    clippy::exit,
-    reason = "the macros write public modules and a main that exits"
-)]
+#![expect(missing_docs, reason = "the macros write public modules")]
 
 use std::hint::black_box;
 

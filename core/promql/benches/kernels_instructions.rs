@@ -2,12 +2,7 @@
 //!
 //! Each over one series of 240 steps, 20 samples in a window.
 
-#![expect(
-    unused_qualifications,
-    missing_docs,
-    clippy::exit,
-    reason = "the macros write public modules and a main that exits"
-)]
+#![expect(missing_docs, reason = "the macros write public modules")]
 
 use std::hint::black_box;
 

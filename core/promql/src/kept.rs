@@ -6,7 +6,7 @@
 use std::iter::repeat_n;
 use std::ops::Range;
 
-use smallvec::{Array, SmallVec};
+use smallvec::SmallVec;
 
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
@@ -24,7 +24,7 @@ pub(crate) use rows::Rows;
 pub(crate) struct Trimmed<T> {
     steps: Range<u32>,
     /// One column after the other. The state of an instant query needs no allocation.
-    items: SmallVec<[T; STATE_PARTS_MAX]>,
+    items: SmallVec<T, STATE_PARTS_MAX>,
 }
 
 impl<T> Default for Trimmed<T> {
@@ -103,7 +103,7 @@ impl Trimmed<f64> {
         let length = known[0].len();
         charge.add_bytes(columns * length * size_of::<f64>(), rt)?;
         let mut items = SmallVec::with_capacity(columns * length);
-        known.iter().for_each(|column| items.extend_from_slice(column));
+        known.iter().for_each(|column| items.extend(*column));
         items.resize(columns * length, 0.0);
         Ok(Self { steps: series_index(first)..series_index(first + length), items })
     }
@@ -145,24 +145,24 @@ impl Growth {
 
     /// Moves columns that lie one after the other to the wider range. `empty` has the initial item of each column.
     #[inline(never)]
-    pub(crate) fn apply<A: Array<Item: Clone>>(
+    pub(crate) fn apply<T: Clone, const INLINE: usize>(
         &self,
-        items: &mut SmallVec<A>,
-        empty: &[A::Item],
+        items: &mut SmallVec<T, INLINE>,
+        empty: &[T],
         charge: &mut Charge,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
         let Self { from, to } = self;
         let length = empty.len() * to.len();
         let old_length = if items.spilled() { items.capacity() } else { items.len() };
-        charge.add_bytes(length * size_of::<A::Item>(), rt)?;
+        charge.add_bytes(length * size_of::<T>(), rt)?;
         let mut old = std::mem::replace(items, SmallVec::with_capacity(length)).into_iter();
         for item in empty {
             items.extend(repeat_n(item, from.start - to.start).cloned());
             items.extend(old.by_ref().take(from.len()));
             items.extend(repeat_n(item, to.end - from.end).cloned());
         }
-        charge.remove_bytes(old_length * size_of::<A::Item>(), rt);
+        charge.remove_bytes(old_length * size_of::<T>(), rt);
         Ok(())
     }
 }

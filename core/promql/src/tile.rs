@@ -136,7 +136,7 @@ pub fn release(tile: &RecordBatch, rt: &dyn OperatorRuntime) {
 pub struct TileView<'a> {
     steps: usize,
     series: &'a [u32],
-    columns: SmallVec<[&'a [f64]; STATE_PARTS_MAX]>,
+    columns: SmallVec<&'a [f64], STATE_PARTS_MAX>,
     /// In a trimmed tile, the step of each row's first cell; otherwise empty.
     firsts: &'a [u32],
     /// In a trimmed tile, the positions of the rows in each column.
@@ -246,7 +246,7 @@ impl<'a> TileView<'a> {
 
     /// All parts of the state in row `i`. They have the steps of [`Self::numbers`].
     #[must_use]
-    pub fn parts(&self, i: usize) -> SmallVec<[&'a [f64]; STATE_PARTS_MAX]> {
+    pub fn parts(&self, i: usize) -> SmallVec<&'a [f64], STATE_PARTS_MAX> {
         (0..self.columns.len()).map(|part| self.part(part, i).cells).collect()
     }
 

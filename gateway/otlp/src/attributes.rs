@@ -23,7 +23,7 @@ pub(crate) const ATTRIBUTES_MAX: usize = 1_024;
 /// Their encoded size together.
 pub(crate) const ATTRIBUTES_BYTES_MAX: usize = 1 << 20;
 
-pub(crate) type Attributes<'a> = SmallVec<[Attribute<'a>; 16]>;
+pub(crate) type Attributes<'a> = SmallVec<Attribute<'a>, 16>;
 
 /// An attribute whose value is decoded only if it is used.
 #[derive(Debug, Clone, Copy)]

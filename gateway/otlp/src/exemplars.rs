@@ -59,7 +59,7 @@ fn translate(
         }
     }
     let (Some(value), 0 | 8, 0 | 16) = (value, span.len(), trace.len()) else { return Ok(None) };
-    let mut labels = SmallVec::<[(&str, Cow<'_, str>); 4]>::new();
+    let mut labels = SmallVec::<(&str, Cow<'_, str>), 4>::new();
     for (name, id) in [("span_id", span), ("trace_id", trace)] {
         let number = id.iter().fold(0_u128, |number, byte| number << 8 | u128::from(*byte));
         if number != 0 {

@@ -19,7 +19,7 @@ const LABELS_MAX: usize = 2 * chassis::limits::SERIES_LABELS_DEFAULT;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct FirstSeries<'a> {
     /// Name and value of each label, unchecked.
-    pub(crate) labels: SmallVec<[SentLabel<'a>; USUAL_LABELS]>,
+    pub(crate) labels: SmallVec<SentLabel<'a>, USUAL_LABELS>,
     /// When its first sample was taken, unless that is a histogram.
     pub(crate) timestamp_ms: Option<TimestampMs>,
 }
@@ -56,7 +56,7 @@ impl<'a> FirstSeries<'a> {
     fn read_v2(body: &'a [u8]) -> Result<Option<Self>, ProtobufError> {
         let Some(mut message) = first_message(body, 5)? else { return Ok(None) };
         let (mut series, mut symbols) =
-            (Self::default(), SmallVec::<[u32; 2 * USUAL_LABELS]>::new());
+            (Self::default(), SmallVec::<u32, { 2 * USUAL_LABELS }>::new());
         while let Some(tag) = message.tag()? {
             match tag.field {
                 1 => {
@@ -107,7 +107,7 @@ fn first_message(body: &[u8], field: u32) -> Result<Option<MessageReader<'_>>, P
 /// first series are the first ones.
 fn texts<'a>(body: &'a [u8], symbols: &[u32]) -> Result<Vec<&'a [u8]>, ProtobufError> {
     let mut texts = vec![&[][..]; symbols.len()];
-    let mut wanted: SmallVec<[(u32, usize); 2 * USUAL_LABELS]> =
+    let mut wanted: SmallVec<(u32, usize), { 2 * USUAL_LABELS }> =
         symbols.iter().copied().zip(0..).collect();
     wanted.sort_unstable();
     let (mut wanted, mut reader) = (wanted.into_iter().peekable(), MessageReader::new(body, 0));

@@ -27,7 +27,7 @@ impl Sampling {
         // The first signal reads the tables, for which it allocates: fatal where it interrupts the allocator. So it comes
         // here, and long before that of a timer.
         let guard = builder.clone().frequency(1).build()?;
-        raise(Signal::SIGPROF)?;
+        raise(Signal::SIGPROF).map_err(std::io::Error::from)?;
         drop(guard);
         builder.frequency(FREQUENCY_HZ).build().map(Self)
     }

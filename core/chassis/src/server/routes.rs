@@ -39,7 +39,7 @@ const REMOTE_WRITE_REMEDY: &str =
 
 /// Smaller answers are sent as they are, also to clients that take gzip: they fit a few packets, and
 /// compressing them would take longer than most queries.
-const COMPRESSED_BYTES_MIN: u16 = 16 * 1024;
+const COMPRESSED_BYTES_MIN: u64 = 16 * 1024;
 
 /// Parquet is compressed already.
 const NOT_PARQUET: NotForContentType =

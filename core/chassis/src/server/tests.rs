@@ -506,11 +506,30 @@ async fn a_prefix_stands_before_every_route() {
 }
 
 #[tokio::test]
+async fn only_a_named_encoding_is_used_and_none_changes_the_status() {
+    let bench = Bench::start(|_| {}).await;
+    bench.ready(Routes::new().route("/large", Right::Read, get(async || "1".repeat(20_000))));
+    for (accepted, is_gzipped) in [
+        ("*", false),
+        ("*;q=0", false),
+        ("snappy, Identity ; q=0.0", false),
+        ("gzip;q=0.5, identity", false),
+        ("gzip, identity;q=0, *;q=0", true),
+    ] {
+        let headers = format!("Host: a\r\nAccept-Encoding: {accepted}\r\nConnection: close");
+        let answer = bench.exchange(&format!("HEAD /large HTTP/1.1\r\n{headers}\r\n\r\n")).await;
+        assert!(answer.starts_with("HTTP/1.1 200 "), "{accepted}: {answer}");
+        assert_eq!(answer.contains("content-encoding: gzip"), is_gzipped, "{accepted}: {answer}");
+    }
+}
+
+#[tokio::test]
 async fn a_slash_too_many_leads_to_the_path_without_it() {
     for (prefix, path, location) in [
         ("", "//api/v1/query?query=up%2F%2F1", "/api/v1/query?query=up%2F%2F1"),
         ("", "/prometheus//api/v1//query", "/prometheus/api/v1/query"),
         ("/varve", "/varve//api/v1/query", "/varve/api/v1/query"),
+        ("", "//é?query=é", "/%C3%A9?query=%C3%A9"),
         ("", "//", "/"),
         ("", "/../api/./v2/../v1/query", "/api/v1/query"),
         ("", "///elsewhere.example/", "/elsewhere.example"),

@@ -29,6 +29,7 @@ async fn settings_become_headers() {
         ("basic_auth: {username: a, password_file: FILE}", "authorization: Basic YTpvZi1maWxl"),
         ("authorization: {credentials: a}", "authorization: Bearer a"),
         ("authorization: {type: Token, credentials_file: FILE}", "authorization: Token of-file"),
+        ("http_headers: {X-A: {values: [Zürich]}}", "x-a: Zürich"),
         ("bearer_token: a", "authorization: Bearer a"),
         ("bearer_token_file: FILE", "authorization: Bearer of-file"),
         (

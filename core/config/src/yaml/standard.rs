@@ -11,31 +11,34 @@ pub(super) fn parse(text: &str) -> Option<Tree> {
     let mut options = Options::default();
     // The library buffers comments, up to a low limit. Its other limits are above those of the tree.
     options.emit_comments = false;
-    let (mut tree, mut is_complete) = (TreeBuilder::default(), false);
+    let mut tree = TreeBuilder::default();
+    let mut is_complete = false;
     let anchor = |id: usize| (id > 0).then(|| id.to_string());
     for event in Parser::new_from_str_with_options(text, options) {
         let (event, span) = event.ok()?;
         let line = u32::try_from(span.start.line()).ok()?;
         let place = Place { line, column: u32::try_from(span.start.col() + 1).ok()? };
         match event {
-            Event::DocumentEnd => is_complete = true,
-            Event::Scalar(..) if is_complete && span.is_empty() => {}
-            Event::Scalar(..) | Event::SequenceStart(..) | Event::MappingStart(..)
+            Event::DocumentEnd { .. } => is_complete = true,
+            Event::Scalar { .. } if is_complete && span.is_empty() => {}
+            Event::Scalar { .. } | Event::SequenceStart { .. } | Event::MappingStart { .. }
                 if is_complete =>
             {
                 return Some(tree.finish(Some(place)));
             }
-            Event::Scalar(text, style, id, tag) => {
+            Event::Scalar { value, style, anchor_id, tag, .. } => {
                 let tag = tag.map(|tag| format!("{}{}", tag.handle(), tag.suffix()));
-                let is_plain = style == ScalarStyle::Plain;
-                tree.scalar(place, &text, is_plain, tag.as_deref(), anchor(id)).ok()?;
+                let is_plain = matches!(style, ScalarStyle::Plain { .. });
+                tree.scalar(place, &value, is_plain, tag.as_deref(), anchor(anchor_id)).ok()?;
             }
-            Event::Alias(id) => tree.alias(place, &id.to_string()).ok()?,
-            Event::SequenceStart(_, id, _) => {
-                tree.open(place, Collection::List, anchor(id)).ok()?;
+            Event::Alias { anchor_id, .. } => tree.alias(place, &anchor_id.to_string()).ok()?,
+            Event::SequenceStart { anchor_id, .. } => {
+                tree.open(place, Collection::List, anchor(anchor_id)).ok()?;
             }
-            Event::MappingStart(_, id, _) => tree.open(place, Collection::Map, anchor(id)).ok()?,
-            Event::SequenceEnd | Event::MappingEnd => tree.close().ok()?,
+            Event::MappingStart { anchor_id, .. } => {
+                tree.open(place, Collection::Map, anchor(anchor_id)).ok()?;
+            }
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => tree.close().ok()?,
             _ => {}
         }
     }

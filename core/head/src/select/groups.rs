@@ -44,7 +44,7 @@ pub(crate) struct Groups<'a> {
     /// How many pairs of one series can count; `None` before the first series.
     key_len_max: Option<usize>,
     /// Where the previous series has those pairs.
-    places: SmallVec<[usize; 6]>,
+    places: SmallVec<usize, 6>,
     /// The pairs that count of the current series.
     key: Vec<u32>,
     keys: Keys,

@@ -276,7 +276,7 @@ impl<'a> HeadScan<'a> {
     /// The series to gather next.
     fn next_batch(&self) -> Range<usize> {
         let rest = self.selection.series[self.next..self.places.end].iter().take(BATCH_SERIES);
-        let (mut end, mut metrics) = (self.next, SmallVec::<[_; BATCH_METRICS_MAX]>::new());
+        let (mut end, mut metrics) = (self.next, SmallVec::<_, BATCH_METRICS_MAX>::new());
         // Rounded, so that similar ranges have the same batches, whose blocks are cached.
         let windows = self.selection.windows.next_power_of_two();
         for found in rest.take_while(|found| !self.selection.snapshot.is_answered(found)) {

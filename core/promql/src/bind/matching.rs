@@ -42,9 +42,9 @@ pub(crate) struct JoinSide<'a> {
 #[derive(Debug, Default, Clone)]
 pub(crate) struct MatchGroup {
     /// Series of the many side, ascending.
-    pub(crate) many: SmallVec<[u32; 1]>,
+    pub(crate) many: SmallVec<u32, 1>,
     /// Series of the one side.
-    pub(crate) variants: SmallVec<[Variant; 1]>,
+    pub(crate) variants: SmallVec<Variant, 1>,
     /// The variant that stands in where the one side is missing.
     pub(crate) filling: Option<u32>,
     /// The result of a missing many side with the first variant; others follow.
@@ -55,7 +55,7 @@ pub(crate) struct MatchGroup {
 #[derive(Debug, Clone)]
 pub(crate) struct Variant {
     /// The series; none for labels that only a missing one side has.
-    pub(crate) ones: SmallVec<[u32; 1]>,
+    pub(crate) ones: SmallVec<u32, 1>,
     copied: Labels,
     /// The results of a variant after the first, in the order of the many side.
     results: Range<u32>,

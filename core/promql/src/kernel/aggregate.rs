@@ -56,7 +56,7 @@ pub struct GroupStates {
 }
 
 /// The columns of one state, which have the same steps.
-type StateParts<'a> = SmallVec<[&'a [f64]; STATE_PARTS_MAX]>;
+type StateParts<'a> = SmallVec<&'a [f64], STATE_PARTS_MAX>;
 
 /// The numbers of one group's state.
 #[derive(Debug)]

@@ -48,11 +48,11 @@ struct Heaps {
     first: usize,
     /// The first entries of all steps, then the second ones, as far as the longest heap needs and places are shared. So
     /// most values are rejected by one pass over adjacent entries.
-    entries: SmallVec<[Entry; 1]>,
+    entries: SmallVec<Entry, 1>,
     /// The length of each step's heap; empty until a row is offered.
-    lengths: SmallVec<[u32; 1]>,
+    lengths: SmallVec<u32, 1>,
     /// The further entries of each step; empty until a heap has any.
-    tails: SmallVec<[SmallVec<[Entry; 1]>; 0]>,
+    tails: SmallVec<SmallVec<Entry, 1>, 0>,
 }
 
 /// The best of each group at each step.
@@ -173,8 +173,8 @@ impl Rankings {
                 }
             } else if length >= shared_max {
                 if tails.is_empty() {
-                    self.charge.add_bytes(stride * size_of::<SmallVec<[Entry; 1]>>(), rt)?;
-                    *tails = SmallVec::from_elem(SmallVec::new(), stride);
+                    self.charge.add_bytes(stride * size_of::<SmallVec<Entry, 1>>(), rt)?;
+                    *tails = SmallVec::from(vec![SmallVec::new(); stride]);
                 }
                 lengthen(&mut tails[at], 1, wanted - shared_max, &mut self.charge, rt)?;
             } else if entries.len() == length * stride {
@@ -284,7 +284,7 @@ impl Heaps {
 
 /// Adds a place to the heap of each of `stride` steps, which have fewer than `length_max`.
 fn lengthen(
-    entries: &mut SmallVec<[Entry; 1]>,
+    entries: &mut SmallVec<Entry, 1>,
     stride: usize,
     length_max: usize,
     charge: &mut Charge,

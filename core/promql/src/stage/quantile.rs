@@ -88,7 +88,7 @@ impl RowNode for QuantileNode {
         let mut later = members.into_iter().peekable();
         let mut live: Vec<RowRef<'_>> = vec![];
         row.reset(self.rows.steps());
-        for step in first..end {
+        for (step, cell) in (first..end).zip(&mut row.cells[first..end]) {
             live.retain(|member| member.steps().end > step);
             live.extend(std::iter::from_fn(|| later.next_if(|member| member.first <= step)));
             meter.values(1 + SORT_COST * live.len())?;
@@ -96,7 +96,7 @@ impl RowNode for QuantileNode {
             let values = live.iter().map(|member| member.cell(step));
             self.values.extend(values.filter(|value| !is_absent(*value)));
             if !self.values.is_empty() {
-                row.cells[step] = quantile(self.phi.at(step), &self.values, &mut self.sorted);
+                *cell = quantile(self.phi.at(step), &self.values, &mut self.sorted);
             }
         }
         self.members[k].iter().for_each(|series| self.rows.remove(*series, rt));

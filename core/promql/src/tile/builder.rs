@@ -33,7 +33,7 @@ pub struct TileBuilder {
     series: Vec<u32>,
     /// The steps at which each row has cells.
     spans: Vec<Range<usize>>,
-    columns: SmallVec<[Vec<f64>; STATE_PARTS_MAX]>,
+    columns: SmallVec<Vec<f64>, STATE_PARTS_MAX>,
     pub(super) histograms: HistogramsBuilder,
     /// The histograms of the last row, until the next row begins.
     last: Vec<StepHistogram>,

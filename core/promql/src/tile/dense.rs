@@ -66,7 +66,7 @@ fn trimmed_copy(tile: &RecordBatch) -> Result<Option<RecordBatch>, OpError> {
     }
     let mut builder = builder_like(tile, &view).expecting(view.len());
     for (row, span) in spans.into_iter().enumerate() {
-        let parts: SmallVec<[&[f64]; STATE_PARTS_MAX]> =
+        let parts: SmallVec<&[f64], STATE_PARTS_MAX> =
             view.parts(row).into_iter().map(|part| &part[span.clone()]).collect();
         builder.push_parts(view.series[row], span.start, &parts);
         if let Some(histograms) = view.histograms {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use model::Failure;
 use model::clock::ManualClock;
@@ -21,6 +22,7 @@ use super::contract::{compare, every_step};
 use super::proxy::{Fault, Proxy, start_tunnel};
 use crate::inbox::Inbox;
 use crate::merges::Merges;
+use crate::store::error::{class, summary};
 use crate::store::http::Connections;
 use crate::store::{ArchiveStore, Config, Error};
 use crate::tables::SampleTables;
@@ -50,6 +52,30 @@ pub(super) async fn make(name: &str) {
     *request.uri_mut() = format!("http://{}/{name}", MOTO.address).parse().unwrap();
     let answer = client.execute(request).await.unwrap();
     assert!(answer.status().is_success(), "{answer:?}");
+}
+
+/// A server that refuses every request, and so needs no store behind it.
+fn refusing(status: &'static str, code: &'static str) -> Proxy {
+    Proxy::start(([127, 0, 0, 1], 0).into(), Some(Fault::Refused(status, code)), None)
+}
+
+#[tokio::test]
+async fn a_listing_that_is_not_found_points_to_the_endpoint_and_not_to_a_missing_file() {
+    let proxy = refusing("404 Not Found", "NoSuchKey");
+    let store = open("a", proxy.address);
+    let error = store.objects().list_with_delimiter(None).await.unwrap_err();
+    assert_eq!(class(&error).1, "err-varve-archive-away");
+    assert!(summary(&error).ends_with("without the bucket in its path"), "{error}");
+}
+
+#[tokio::test]
+async fn a_create_ends_at_once_after_a_conflict_that_is_not_temporary() {
+    let proxy = refusing("409 Conflict", "ObjectExists");
+    let store = open("a", proxy.address);
+    let path = ObjectPath::from("object");
+    let create = store.objects().put_opts(&path, "1".into(), PutMode::Create.into());
+    let result = tokio::time::timeout(Duration::from_secs(20), create).await.unwrap();
+    assert!(matches!(result, Err(ObjectError::AlreadyExists { .. })), "{result:?}");
 }
 
 #[tokio::test]

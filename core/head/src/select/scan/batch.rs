@@ -105,7 +105,7 @@ impl Batch {
             && chunks.has_only_ordered_floats(place)
             && !late.is_some_and(is_in_range)
         {
-            let mut pieces = SmallVec::<[_; 32]>::new();
+            let mut pieces = SmallVec::<_, 32>::new();
             chunks.pieces(place).for_each(|piece| pieces.push(piece));
             if plan.is_cheaper(&pieces, range)
                 && let Some(rolled) = summarizer.roll_up(plan, &pieces, range, decoder)?

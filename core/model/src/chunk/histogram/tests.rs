@@ -206,7 +206,7 @@ proptest! {
         prop_assert_eq!(chunk.last_ms(), samples.last().map(|(t, _, _)| *t));
         let newest = |chunk: &HistogramChunk| chunk.newest().map(|newest| {
             let is_stale = newest.is_stale();
-            pictured(&vec![(0, None, Some(newest.into_owned()).filter(|_| !is_stale))])
+            pictured(&vec![(0, None, (!is_stale).then(|| newest.into_owned()))])
         });
         let last = samples.last().map(|(_, _, last)| pictured(&vec![(0, None, last.clone())]));
         prop_assert_eq!(newest(&chunk), last.clone());

@@ -86,7 +86,7 @@ impl<'a> WindowParts<'a> {
     pub(super) fn variance(&self) -> f64 {
         let values = self.samples.values;
         let sampled = (values.len() as f64, over_time::avg(values), over_time::variance(values));
-        let sampled = Some(sampled).filter(|_| !values.is_empty());
+        let sampled = (!values.is_empty()).then_some(sampled);
         let rolled = self.rollups().map(|DetailedRollup { rollup, distribution }| {
             let known = distribution.as_ref().map(|it| it.variance);
             (
@@ -125,7 +125,7 @@ impl<'a> WindowParts<'a> {
                 value: population::mean_without(rollup, [rollup.first, rollup.last]),
                 weight: (rollup.count - 2) as f64,
             });
-            [Some(first), middle, Some(last).filter(|_| rollup.count > 1)].into_iter().flatten()
+            [Some(first), middle, (rollup.count > 1).then_some(last)].into_iter().flatten()
         });
         regression::weighted_line(rolled.chain(self.raw().map(|(t, value)| point(t, value))))
     }

@@ -135,13 +135,13 @@ fn append(environment: &mut Environment<'_>, args: &[Value]) -> Result<Value, Pr
 }
 
 fn dict(_: &mut Environment<'_>, args: &[Value]) -> Result<Value, Problem> {
-    if !args.len().is_multiple_of(2) {
+    let (pairs, []) = args.as_chunks() else {
         return Err("dict requires an even number of arguments".into());
-    }
+    };
     let mut entries = BTreeMap::new();
-    for pair in args.chunks_exact(2) {
-        let Value::Text(key) = &pair[0] else { return Err("dict keys must be strings".into()) };
-        entries.insert(Arc::clone(key), pair[1].clone());
+    for [key, value] in pairs {
+        let Value::Text(key) = key else { return Err("dict keys must be strings".into()) };
+        entries.insert(Arc::clone(key), value.clone());
     }
     Value::map(entries)
 }
