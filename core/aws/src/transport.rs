@@ -91,7 +91,7 @@ pub(crate) fn successful_body(response: Response<Bytes>) -> Result<Bytes, String
 
 /// A header value that `{:?}` does not show. `name` is what the error calls it.
 pub(crate) fn secret_value(name: &str, text: &str) -> Result<HeaderValue, String> {
-    let mut value = HeaderValue::try_from(text)
+    let mut value = HeaderValue::from_bytes(text.as_bytes())
         .map_err(|_| format!("{name} contains a line break or a control character"))?;
     value.set_sensitive(true);
     Ok(value)

@@ -63,7 +63,7 @@ pub async fn read_success(response: &mut ClientResponse) -> Result<Bytes, String
 
 /// A header value that is never logged.
 pub fn secret_header(text: &str) -> Result<HeaderValue, String> {
-    let value = HeaderValue::from_str(text);
+    let value = HeaderValue::from_bytes(text.as_bytes());
     let mut value =
         value.map_err(|_| "the token contains characters that are invalid in a header")?;
     value.set_sensitive(true);

@@ -182,7 +182,7 @@ fn set_headers(settings: &BTreeMap<String, Header>) -> Result<FromFiles<Arc<[Set
 
 /// A value that no log shows.
 pub(super) fn secret_value(name: &str, text: &str) -> Result<HeaderValue, String> {
-    let value = HeaderValue::try_from(text);
+    let value = HeaderValue::from_bytes(text.as_bytes());
     let mut value = value.map_err(|_| {
         format!("net/http: invalid header field value for {name:?}: it has a line break or another control character")
     })?;

@@ -217,7 +217,8 @@ fn headers(own: &RemoteWrite) -> Result<HeaderMap, String> {
     for (name, value) in own.headers.iter().flat_map(|headers| &headers.0) {
         let is_invalid = |what| format!("its header {name:?} has {what} that HTTP does not allow");
         let key = HeaderName::try_from(name.as_str()).map_err(|_| is_invalid("a name"))?;
-        let mut value = HeaderValue::try_from(&value.0).map_err(|_| is_invalid("a value"))?;
+        let mut value =
+            HeaderValue::from_bytes(value.0.as_bytes()).map_err(|_| is_invalid("a value"))?;
         value.set_sensitive(true);
         headers.insert(key, value);
     }

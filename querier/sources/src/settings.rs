@@ -381,10 +381,9 @@ fn tenant_header(kind: SourceType, id: &str) -> Result<(HeaderName, HeaderValue)
 }
 
 fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> {
-    let (Ok(parsed), Ok(mut value)) = (HeaderName::try_from(name), HeaderValue::try_from(value))
-    else {
-        return Err(format!("the header {name:?} has an invalid name or value"));
-    };
+    let invalid = || format!("the header {name:?} has an invalid name or value");
+    let parsed = HeaderName::try_from(name).map_err(|_| invalid())?;
+    let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?;
     value.set_sensitive(true);
     Ok((parsed, value))
 }

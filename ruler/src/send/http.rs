@@ -141,7 +141,7 @@ fn request(message: HttpMessage) -> Result<ClientRequest, Failure> {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     for (name, value) in message.headers {
-        let mut value = HeaderValue::try_from(value).map_err(|_| {
+        let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
             Failure::lasting(format!("the header {name} would contain a line break"))
         })?;
         value.set_sensitive(true);

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{OriginalUri, Request, State};
+use axum::http::header::Entry;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::middleware;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{any_service, get};
 use model::{Failure, FailureKind};
 use serde::Serialize;
+use tower::util::MapRequestLayer;
 use tower_http::compression::predicate::{
     DefaultPredicate, NotForContentType, Predicate, SizeAbove,
 };
@@ -114,6 +116,7 @@ pub(super) fn ready(routes: Routes, metrics: &HttpMetrics, reach: &Reach) -> Rou
         .layer(CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(
             DefaultPredicate::new().and(SizeAbove::new(COMPRESSED_BYTES_MIN)).and(NOT_PARQUET),
         ))
+        .layer(MapRequestLayer::new(keep_named_encodings))
         .layer(middleware::from_fn_with_state(reach.origins.clone(), allow_origins))
         .layer(middleware::from_fn_with_state(measured, measure));
     let prefix = reach.prefix.as_str();
@@ -223,6 +226,27 @@ fn no_endpoint(uri: &Uri, request: &Request, remedy: &str) -> Response {
     if path.contains("/api/") { status::api_error(&failure) } else { status::text(&failure) }
 }
 
+/// Removes `*` and a refusal of `identity` from `Accept-Encoding`. Prometheus ignores both, but the compression layer would
+/// answer 406 to a request that it has already carried out.
+fn keep_named_encodings(mut request: Request) -> Request {
+    let is_ignored = |entry: &str| {
+        let (name, weight) = entry.split_once(';').unwrap_or((entry, ""));
+        let is_refused = weight.split_once('=').is_some_and(|(_, q)| q.trim().parse() == Ok(0.0));
+        name.trim() == "*" || (is_refused && name.trim().eq_ignore_ascii_case("identity"))
+    };
+    let Entry::Occupied(mut values) = request.headers_mut().entry(header::ACCEPT_ENCODING) else {
+        return request;
+    };
+    for value in values.iter_mut() {
+        let entries = value.to_str().unwrap_or_default().split(',');
+        if entries.clone().any(is_ignored) {
+            let kept: Vec<&str> = entries.filter(|entry| !is_ignored(entry)).collect();
+            *value = HeaderValue::try_from(kept.join(",")).expect("it is part of a valid value");
+        }
+    }
+    request
+}
+
 /// Redirects a request whose original `uri` has empty, `.` or `..` segments, as Go's `ServeMux` does. Clients send
 /// `//api/v1/query` when the node's URL ends with a slash.
 pub fn redirect_to_clean_path(uri: &Uri, request: &Request) -> Option<Response> {
@@ -242,7 +266,15 @@ pub fn redirect_to_clean_path(uri: &Uri, request: &Request) -> Option<Response> 
     let query = query_string(uri, request.extensions());
     let query = query.map(|query| format!("?{}", String::from_utf8_lossy(query)));
     let location = format!("/{}{}", segments.join("/"), query.unwrap_or_default());
-    Some(Redirect::temporary(&location).into_response())
+    Some(Redirect::temporary(&escape_non_ascii(&location)).into_response())
+}
+
+/// Percent-encodes the characters that a redirect cannot have, as Go does.
+fn escape_non_ascii(location: &str) -> String {
+    let escape = |byte: u8| {
+        if byte.is_ascii() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    };
+    location.bytes().map(escape).collect()
 }
 
 /// 405; axum adds the `Allow` header.

@@ -136,7 +136,7 @@ impl ResponseHeaders {
                     "invalid value for {name}. Expected one of: {values:?}, but got: {value:?}"
                 ));
             }
-            let value = HeaderValue::from_str(value)
+            let value = HeaderValue::from_bytes(value.as_bytes())
                 .map_err(|_| format!("invalid value for {name}: it has a control character"))?;
             if !value.is_empty() {
                 all.push((header, value));
