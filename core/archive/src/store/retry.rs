@@ -22,8 +22,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use chassis::Backoff;
 use futures::stream::{self, StreamExt as _};
-use http::header::ETAG;
-use http::{Method, StatusCode};
+use http::header::{ETAG, IF_NONE_MATCH};
+use http::{HeaderMap, Method, StatusCode, Uri};
 use http_body::Frame;
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use object_store::client::{
@@ -170,6 +170,8 @@ impl RetryingClient {
     /// Sends a request once, and reads enough of the response to know that it need not be repeated.
     async fn attempt(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let is_get = request.method() == Method::GET;
+        let is_listing = is_get && is_listing(request.uri());
+        let is_s3_create = !is_get && is_s3_create(request.headers());
         let mut response = self.client.execute(request).await?;
         let has_contents = is_get && response.status().is_success();
         let is_download = has_contents && response.headers().contains_key(ETAG);
@@ -180,10 +182,31 @@ impl RetryingClient {
             start.extend_from_slice(&frame?.into_data().unwrap_or_default());
         }
         if !has_contents {
-            check(response.status(), &String::from_utf8_lossy(&start))?;
+            let status = response.status();
+            let body = String::from_utf8_lossy(&start);
+            check(status, &body)?;
+            // `object_store` would report a missing object, which callers take for damage or for a completed delete.
+            if is_listing && status == StatusCode::NOT_FOUND {
+                let reason = io::Error::other(format!("list request: {status}: {body}"));
+                return Err(HttpError::new(HttpErrorKind::Unknown, reason));
+            }
+            // `object_store` would retry this conflict for minutes. It takes a failed precondition for an existing object.
+            if is_s3_create && status == StatusCode::CONFLICT {
+                *response.status_mut() = StatusCode::PRECONDITION_FAILED;
+            }
         }
         Ok(response.map(|rest| prepend(start.into(), rest)))
     }
+}
+
+fn is_listing(uri: &Uri) -> bool {
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list"))
+}
+
+/// Azure uses the same condition, but its requests name a version of its API.
+fn is_s3_create(headers: &HeaderMap) -> bool {
+    headers.contains_key(IF_NONE_MATCH) && !headers.contains_key("x-ms-version")
 }
 
 fn prepend(start: Bytes, rest: HttpResponseBody) -> HttpResponseBody {

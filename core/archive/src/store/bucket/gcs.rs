@@ -150,6 +150,8 @@ fn builder(bucket: &str, connections: impl HttpConnector) -> GoogleCloudStorageB
     GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
         .with_signing_credentials(credentials::fixed(signer))
+        // Batches use the JSON API, whose refusals lack the codes that remedies are chosen by.
+        .with_disable_bulk_delete(true)
         .with_http_connector(connections)
 }
 
