@@ -8,6 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use model::storage::{Column, StorageError, keys};
+use parking_lot::MutexGuard;
 
 use crate::blocks::chunks_end;
 use crate::closed::{Departure, left_by};
@@ -80,16 +81,20 @@ impl Head {
     /// # Errors
     /// When the store fails; the window is looked at again.
     pub fn delete_unseen_chunks(&self) -> Result<(), StorageError> {
-        let _running = self.compaction.lock();
+        let running = self.compaction.lock();
         let state = self.read();
-        let (state_id, left, foreign_hour) =
-            (self.state_id(), state.next_left(), state.next_foreign_hour());
+        let state_id = self.state_id();
+        let left = state.next_left();
+        let foreign_hour = state.next_foreign_hour();
         drop(state);
-        match (left, foreign_hour) {
+        let result = match (left, foreign_hour) {
             (Some(left), _) => self.delete_left(state_id, left),
             (None, Some(hour)) => self.delete_foreign(state_id, hour),
             (None, None) => Ok(()),
-        }
+        };
+        // An erasure calls this in a loop, which would starve a waiting compaction.
+        MutexGuard::unlock_fair(running);
+        result
     }
 
     fn delete_left(&self, state_id: u64, left: LeftChunks) -> Result<(), StorageError> {

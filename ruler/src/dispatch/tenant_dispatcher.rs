@@ -24,6 +24,7 @@ use futures::future::{BoxFuture, try_join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use model::TimestampMs;
+use parking_lot::RwLockWriteGuard;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::debug;
 
@@ -33,7 +34,7 @@ use super::group_timers::{DueGroup, GroupTimers};
 use super::held_alert::CLOCK_SKEW_MS;
 use super::notifier::{FlushEnd, LATE_MS, Notifier};
 use super::store::RecordKind;
-use super::tenant_alerts::GroupId;
+use super::tenant_alerts::{GroupId, TenantAlerts};
 use crate::outages::{Outages, outage_until};
 use crate::records::packed::pack;
 use crate::records::split_writes;
@@ -179,7 +180,7 @@ impl TenantDispatcher {
         if self.routing.as_ref().is_some_and(is_same) {
             let new = touched.iter().filter(|id| !self.timers.has(id)).cloned().collect::<Vec<_>>();
             drop(alerts);
-            new.iter().for_each(|id| self.open(id, Some(&HashSet::new()), now_ms));
+            self.open_all(&new, Some(&HashSet::new()), now_ms);
             return false;
         }
         let before = self.routing.replace(Arc::clone(&alerts.routing));
@@ -188,14 +189,34 @@ impl TenantDispatcher {
         let undone = self.timers.clear(now_ms);
         // Whoever takes over makes up for what the former owner may have missed.
         let undone = (before.is_some() && now_ms > self.resumes_ms).then_some(&undone);
-        all.iter().for_each(|id| self.open(id, undone, now_ms));
+        self.open_all(&all, undone, now_ms);
         true
+    }
+
+    /// Opens the groups, and lets rules and requests use the alerts in between.
+    fn open_all(
+        &mut self,
+        ids: &[GroupId],
+        undone: Option<&HashSet<Arc<str>>>,
+        now_ms: TimestampMs,
+    ) {
+        let tenant = Arc::clone(&self.notifier.tenant);
+        for id in ids {
+            let mut alerts = tenant.alerts.write();
+            self.open(&mut alerts, id, undone, now_ms);
+            RwLockWriteGuard::unlock_fair(alerts);
+        }
     }
 
     /// Begins with a group of which somebody has to be told. The last flush of a group that is known already is made up for if
     /// it is `undone`; `None` stands for all.
-    fn open(&mut self, id: &GroupId, undone: Option<&HashSet<Arc<str>>>, now_ms: TimestampMs) {
-        let mut alerts = self.notifier.tenant.alerts.write();
+    fn open(
+        &mut self,
+        alerts: &mut TenantAlerts,
+        id: &GroupId,
+        undone: Option<&HashSet<Arc<str>>>,
+        now_ms: TimestampMs,
+    ) {
         let Some(group) = alerts.group(id) else { return };
         let key = RecordKind::Batch.key(&self.notifier.tenant.id, &[&group.id_hash]);
         let key: Arc<str> = key.into();

@@ -19,7 +19,7 @@ use model::storage::{
     BatchOps, Column, ColumnVisitor, PoisonedEntry, ReadMode, StateBatch, StateCursor, StateStore,
     StorageError,
 };
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use rocksdb::properties::{NUM_IMMUTABLE_MEM_TABLE, TOTAL_SST_FILES_SIZE, num_files_at_level};
 use rocksdb::{
     ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType, DBRawIterator, Error, ErrorKind,
@@ -240,7 +240,7 @@ impl StateStore for RocksState {
 
     fn flush(&self) -> Result<(), StorageError> {
         let columns = Column::ALL.map(|name| column(&self.database, name.name()));
-        let _flushing = self.flushing.lock();
+        let flushing = self.flushing.lock();
         // An atomic flush that overlaps an automatic one can return with that one: RocksDB 11.8 pairs the columns with the
         // wrong memtable ids when it waits. A column is durable once it was seen without immutable memtables.
         let mut pending = Column::ALL.to_vec();
@@ -257,6 +257,8 @@ impl StateStore for RocksState {
             pending.retain(|it| property(&self.database, it.name(), NUM_IMMUTABLE_MEM_TABLE) > 0);
         }
         drop(pause);
+        // Installing a copy flushes several times in a row, which would starve a waiting checkpoint.
+        MutexGuard::unlock_fair(flushing);
         Ok(())
     }
 
