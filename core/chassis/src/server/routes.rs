@@ -287,3 +287,16 @@ async fn wrong_method(request: Request) -> Response {
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
     response
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Only the targets of HTTP/1 requests arrive encoded.
+    #[test]
+    fn a_redirect_encodes_the_utf_8_of_its_target() {
+        let uri: Uri = "//é?query=é".parse().unwrap();
+        let response = redirect_to_clean_path(&uri, &Request::default()).unwrap();
+        assert_eq!(response.headers()[header::LOCATION], "/%C3%A9?query=%C3%A9");
+    }
+}

@@ -529,7 +529,6 @@ async fn a_slash_too_many_leads_to_the_path_without_it() {
         ("", "//api/v1/query?query=up%2F%2F1", "/api/v1/query?query=up%2F%2F1"),
         ("", "/prometheus//api/v1//query", "/prometheus/api/v1/query"),
         ("/varve", "/varve//api/v1/query", "/varve/api/v1/query"),
-        ("", "//é?query=é", "/%C3%A9?query=%C3%A9"),
         ("", "//", "/"),
         ("", "/../api/./v2/../v1/query", "/api/v1/query"),
         ("", "///elsewhere.example/", "/elsewhere.example"),
