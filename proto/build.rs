@@ -2,6 +2,10 @@
 
 use std::error::Error;
 
+// These are dependencies only for their features, as Cargo.toml explains.
+use derive_more as _;
+use num_traits as _;
+
 /// Fields that share the buffer in which their message came, instead of copying it.
 const SHARED: [&str; 8] = [
     ".varve.archive.v1",

@@ -232,7 +232,7 @@ impl<'a> SentLabels<'a> {
         let LabelLimits { name_bytes_max, value_bytes_max, .. } = *limits;
         let mut free_bytes = limits.series_bytes_max;
         let mut first = None;
-        self.0.retain(|label| {
+        self.0.retain_mut(|label| {
             let (name, value) = *label;
             if [METRIC_NAME, "job", "instance"].iter().any(|it| it.as_bytes() == name) {
                 return true;

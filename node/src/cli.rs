@@ -167,7 +167,6 @@ impl Cli {
     }
 
     /// Does what was asked: 0 when it worked, 1 with the reason on standard error when it did not.
-    #[must_use]
     pub fn run(self) -> ExitCode {
         let done = match self.command {
             Command::Run(config) => run::run(config.with_agent_path(), variables::report_unknown),

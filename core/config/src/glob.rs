@@ -152,7 +152,7 @@ fn is_literal(text: &OsStr) -> bool {
 
 /// `None` if the segment is malformed.
 fn parse(segment: &str) -> Option<Vec<Term>> {
-    let literal = |c| Term::Class { ranges: Vec::from([c..=c]), is_negated: false };
+    let literal = |c| Term::Class { ranges: vec![RangeInclusive::new(c, c)], is_negated: false };
     let (mut rest, mut terms) = (segment.chars().peekable(), Vec::new());
     while let Some(character) = rest.next() {
         terms.push(match character {

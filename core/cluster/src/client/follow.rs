@@ -115,7 +115,7 @@ impl Follower {
             }
             Err(_) => false,
         };
-        self.last = Some(calls).filter(|_| is_there);
+        self.last = is_there.then_some(calls);
     }
 
     /// What the first node says that answers and has routes of the epoch `wanted`. If none has, the newest

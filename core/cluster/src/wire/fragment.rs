@@ -46,8 +46,7 @@ const CHOOSING: [AggregateOp; 4] =
 
 pub(crate) fn encode_fragment(fragment: &Fragment) -> pb::Fragment {
     // Who pays is settled on either side of a call.
-    let Fragment { tenant, grid, selector, window, maps, aggregate, choice, account: _, .. } =
-        fragment;
+    let Fragment { tenant, grid, selector, window, maps, aggregate, choice, .. } = fragment;
     let Fragment { removal, counted, reads_samples, .. } = fragment;
     let aggregate = aggregate.as_ref().map(encode_aggregate);
     let choice = choice.as_ref().map(|PartialTopk { op, parameter, grouping, spans }| pb::Choice {

@@ -115,7 +115,6 @@ impl Default for ServeOptions {
 
 impl FragmentResult {
     /// The result as the messages of one source. The receiver charges for them, as for those of a partition.
-    #[must_use]
     pub fn into_stream(self, source: SourceId) -> FragmentStream {
         stream::iter(self.into_messages(source).map(Ok)).boxed()
     }

@@ -72,7 +72,7 @@ impl Bench {
         for (series, at_ms, bits) in self.partitions.stored() {
             let series = series.trim_start_matches("anonymous ");
             if series.contains(&format!("__name__=\"{prefix}")) {
-                let value = Some(f64::from_bits(bits)).filter(|_| bits != stale_nan().to_bits());
+                let value = (bits != stale_nan().to_bits()).then(|| f64::from_bits(bits));
                 all.entry(series.to_owned()).or_default().push((at_ms, value));
             }
         }

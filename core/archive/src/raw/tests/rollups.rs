@@ -102,7 +102,7 @@ proptest! {
         let file = open(bytes.into(), contents.tail).unwrap();
 
         let bounds_ms: Vec<i64> = half_hours.iter().map(|it| it * HOUR_MS / 2).collect();
-        let stretches: Vec<_> = bounds_ms.chunks_exact(2).map(|it| TimeRange::new(it[0] + 1, it[1])).collect();
+        let stretches: Vec<_> = bounds_ms.as_chunks().0.iter().map(|[from, to]| TimeRange::new(from + 1, *to)).collect();
         let (_, rows) = rows_of(&file, 0);
         let rows: Vec<_> = chosen.iter().map(|at| rows[*at].clone()).collect();
         for (at, found) in chosen.iter().zip(read_windows(&file, 0, &rows, &RollupNumber::ALL, &stretches)) {
