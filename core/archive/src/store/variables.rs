@@ -1,7 +1,7 @@
 //! Reads the variables that configure a store, from the environment or from the credentials file.
 //!
-//! `object_store` panics on a value that does not fit into a header or a URL, so every value is checked here first.
-//! Errors name the variable and never show its value.
+//! `object_store` panics on a value that does not fit into a URL, and reports one for a header only with each request. So
+//! every value is checked here first. Errors name the variable and never show its value.
 
 /// The longest value, in bytes. A URL has room for several of them, percent-encoded.
 const VALUE_BYTES_MAX: usize = 4 << 10;
@@ -25,6 +25,10 @@ pub(super) fn checked(value_of: ValueOf<'_>, name: &str) -> Result<Option<String
         return Err(format!("{name} is longer than {bytes_max} bytes"));
     }
     check_characters(name, &value)?;
+    // These are sent as they are. A secret key is only hashed.
+    if matches!(name, "AWS_ACCESS_KEY_ID" | "AWS_SESSION_TOKEN") && !value.is_ascii() {
+        return Err(format!("{name} contains a character that is not ASCII"));
+    }
     Ok(Some(value))
 }
 
@@ -54,5 +58,12 @@ mod tests {
             let read = checked(&|_| Some(value.to_owned()), "KEY");
             assert_eq!(read.as_ref().map(Option::as_deref).map_err(String::as_str), expected);
         }
+    }
+
+    #[test]
+    fn only_the_secret_of_an_s3_key_may_go_beyond_ascii() {
+        let names = ["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_SECRET_ACCESS_KEY"];
+        let is_accepted = |name| checked(&|_| Some("é".to_owned()), name).is_ok();
+        assert_eq!(names.map(is_accepted), [false, false, true]);
     }
 }

@@ -45,7 +45,7 @@ const CHOOSING: [AggregateOp; 4] =
     [AggregateOp::Topk, AggregateOp::Bottomk, AggregateOp::Limitk, AggregateOp::LimitRatio];
 
 pub(crate) fn encode_fragment(fragment: &Fragment) -> pb::Fragment {
-    // Who pays is settled on either side of a call.
+    // The account is not sent, because each side of a call has its own.
     let Fragment { tenant, grid, selector, window, maps, aggregate, choice, .. } = fragment;
     let Fragment { removal, counted, reads_samples, .. } = fragment;
     let aggregate = aggregate.as_ref().map(encode_aggregate);
