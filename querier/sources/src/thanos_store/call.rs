@@ -121,12 +121,7 @@ impl<'a> Call<'a> {
             self.charge.grow_to(buffered)?;
             next.map(|next| next.transpose().map_err(|status| error(&status)))
         });
-        let Some(message) = next.await? else {
-            return match buffered {
-                0 => Ok(None),
-                _ => Err(SourceError::invalid("the last message is truncated")),
-            };
-        };
+        let Some(message) = next.await? else { return Ok(None) };
         self.consumed_bytes += PREFIX_BYTES + message.len();
         self.charge
             .grow_to(buffered + message.len() + FIELD_BYTES * M::LAYOUT.fields(&message)?)?;

@@ -180,7 +180,7 @@ async fn damaged_responses_fail() {
         (post(async || Html("<html>")), "not a gRPC response"),
         (post(async || Redirect::temporary(INFO)), "307"),
         (post(async || (GRPC, message(&[&encoded_series(3)]))), "missing grpc-status"),
-        (body(b"\0\0\0\0\x09\x0a"), "truncated"),
+        (body(b"\0\0\0\0\x09\x0a"), "Unexpected EOF"),
         (body(b"\0\xff\xff\xff\xff"), "too large"),
         (body(b"\x01\0\0\0\0"), "compressed"),
         (body(&message(&[b"\x0a\x7f"])), "longer than its message"),
