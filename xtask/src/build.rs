@@ -299,12 +299,24 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn one_crate_is_tested_with_the_dependencies_of_the_whole_workspace() {
-        let (all, of_one) = (libraries(&["--workspace"]), libraries(&only("model")));
+        let all = libraries(&["--workspace"]);
+        let of_one = libraries(&only("model"));
         assert!(all.iter().any(|library| library.starts_with("tokio v1")));
         let differing: Vec<_> = all.symmetric_difference(&of_one).collect();
         assert!(
             differing.is_empty(),
             "add to xtask/features/Cargo.toml what brings {differing:#?}"
         );
+    }
+
+    /// Otherwise, `cargo xtask test` after `cargo xtask dev` compiles such a library and its dependents again.
+    #[test]
+    #[ignore = "slow"]
+    fn programs_and_tests_use_each_library_with_the_same_features() {
+        let of_tests = libraries(&["--workspace"]);
+        let of_programs = libraries(&["--workspace", "--edges=no-dev"]);
+        assert!(of_programs.iter().any(|library| library.starts_with("tokio v1")));
+        let differing: Vec<_> = of_programs.difference(&of_tests).collect();
+        assert!(differing.is_empty(), "enable in Cargo.toml what tests add to {differing:#?}");
     }
 }
