@@ -44,13 +44,13 @@ pub struct Config {
     #[arg(long = "ingester.partitions", default_value_t = 0)]
     pub partitions: u32,
 
-    /// Time between two checkpoints of a partition; a restart replays at most the log since the last one. 0 for one minute, or
-    /// up to ten for large partitions.
+    /// Time between two checkpoints of a partition, from 1s to 1h; a restart replays at most the log since the last one. 0 for
+    /// one minute, or up to ten for large partitions.
     #[arg(long = "ingester.checkpoint-interval-ms", value_parser = parse_ms, default_value_t = 0)]
     pub checkpoint_interval_ms: u64,
 
-    /// Size of the log at which a partition writes a checkpoint early. 0 for twice the size of its last checkpoint, and at
-    /// least 48 MiB.
+    /// Size of the log at which a partition writes a checkpoint early, at least 1 MiB. 0 for twice the size of its last
+    /// checkpoint, and at least 48 MiB.
     #[arg(long = "ingester.checkpoint-log-bytes", value_parser = parse_bytes::<u64>, default_value_t = 0)]
     pub checkpoint_log_bytes: u64,
 

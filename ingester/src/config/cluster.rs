@@ -62,8 +62,8 @@ pub struct ClusterConfig {
     #[arg(long = "cluster.split-series-min", default_value_t = 50_000, value_name = "COUNT")]
     pub split_series_min: u64,
 
-    /// Maximum rate at which this node sends copies of partitions to other nodes. The rest of the network and the disk is left
-    /// to writes.
+    /// Maximum rate at which this node sends copies of partitions to other nodes, at least 1 MiB. The rest of the network and
+    /// the disk is left to writes.
     #[arg(
         long = "cluster.copy-bytes-per-second",
         value_name = "BYTES",

@@ -13,6 +13,8 @@ const HEAD: &str = "\
 A flag can also be given as an environment variable: `--web.listen-address` is `VARVE_WEB_LISTEN_ADDRESS`. That applies to all
 flags in the table of `varve run`. For other commands, it applies to flags that take a value or have a dot in their name.
 
+Flags for bytes and milliseconds also accept a unit, as in `10MB` and `5m`. Units of size are powers of 1,024.
+
 Written by `cargo xtask fix`.
 ";
 

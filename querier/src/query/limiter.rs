@@ -285,7 +285,7 @@ fn too_much_memory(needed: usize, max: usize) -> OpError {
         FailureKind::Execution,
         "err-varve-query-memory",
         format!(
-            "query needs {needed} bytes of memory, more than {max} (--query.memory-bytes-max, or \
+            "query needs at least {needed} bytes of memory, more than {max} (--query.memory-bytes-max, or \
              max_estimated_memory_consumption_per_query in --limits.file); select fewer series, aggregate them, or \
              take a shorter range or a longer step"
         ),

@@ -178,7 +178,7 @@ impl OperatorRuntime for JobRt<'_> {
             FailureKind::Execution,
             "err-varve-query-memory",
             format!(
-                "the query needs {used} bytes on this ingester, more than {} \
+                "the query needs at least {used} bytes on this ingester, more than {} \
                  (--ingester.query-bytes-max); select fewer series, or aggregate them",
                 self.job.limits.bytes_max
             ),

@@ -41,7 +41,7 @@ async fn memory() {
     let config = Config { query_memory_bytes_max: 1 << 20, ..Config::default() };
     let (status, text) = run(config, MemoryIngesters::new(2, series.clone())).await;
     assert_eq!(status, 422, "{text}");
-    assert!(text.starts_with("query needs "), "{text}");
+    assert!(text.starts_with("query needs at least "), "{text}");
     assert!(text.contains(", more than 1048576 (--query.memory-bytes-max, or "), "{text}");
     let config = Config { total_memory_bytes_max: 1 << 20, ..Config::default() };
     let (status, text) = run(config, MemoryIngesters::new(2, series)).await;
