@@ -1,4 +1,4 @@
-//! The program as it was at an earlier commit, to see how the two get along.
+//! Builds the program of an earlier commit, for upgrade tests and benchmarks.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,15 +6,22 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use crate::build::Cargo;
+use crate::cache;
 use crate::checkout::{git, resolve};
 use crate::machine::{self, GIT};
 use crate::process::succeed;
 
-/// A checkout of its own, outside of this one. It goes with this.
+/// The compiler's wrapper for the crates of the earlier commit. With Rust 1.100, this pass of LLVM stalls on `head` of 0.5.0.
+const WRAPPER: &str = r#"#!/bin/sh
+[ "$CARGO_CRATE_NAME" = head ] && set -- "$@" -Cllvm-args=-enable-constraint-elimination=false
+exec "$@"
+"#;
+
+/// A temporary checkout outside of this one, which is removed on drop.
 #[derive(Debug)]
 struct Worktree(PathBuf);
 
-/// Builds `varve` as it was at `commit`, and tells where it is. What was built once is kept.
+/// Builds `varve` as it was at `commit`, and returns its path. The program is kept for later calls.
 ///
 /// # Errors
 /// When there is no such commit, or it does not compile.
@@ -30,7 +37,7 @@ pub(crate) fn build(cargo: &Cargo, commit: &str) -> Result<PathBuf> {
     let worktree = Worktree::add(&commit)?;
     let built = build_in(worktree.path())?;
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    // Under its name only once it is whole.
+    // An interrupted copy must not be taken for the program.
     let part = program.with_extension("part");
     let kept = fs::copy(built, &part);
     let kept = kept.and_then(|_| fs::rename(&part, &program));
@@ -47,9 +54,13 @@ fn build_in(checkout: &Path) -> Result<PathBuf> {
     };
     let mut build = Cargo::in_checkout(checkout).command(arguments);
     // These belong to this checkout and its `.cargo/config.toml`.
-    for variable in ["ROCKSDB_LIB_DIR", "RUSTC_WORKSPACE_WRAPPER", "CARGO_TARGET_DIR"] {
+    for variable in ["ROCKSDB_LIB_DIR", "CARGO_TARGET_DIR"] {
         build.env_remove(variable);
     }
+    // Each checkout needs its own wrapper, as `.cargo/config.toml` explains.
+    let script = format!("{WRAPPER}# {}\n", checkout.display());
+    let wrapper = cache::script("before-wrapper", &script)?.join("before-wrapper");
+    build.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     succeed(&mut build)?;
     Ok(checkout.join("target/release/varve"))
 }
@@ -69,7 +80,7 @@ impl Worktree {
 
 impl Drop for Worktree {
     fn drop(&mut self) {
-        // Whatever is left of it, `git worktree list` shows.
+        // After a failure, `git worktree list` shows the checkout.
         git(&["worktree", "remove", "--force"]).arg(self.path()).status().ok();
     }
 }
