@@ -11,7 +11,7 @@ use crate::checkout::{git, resolve};
 use crate::machine::{self, GIT};
 use crate::process::succeed;
 
-/// The compiler's wrapper for the crates of the earlier commit. With Rust 1.100, this pass of LLVM stalls on `head` of 0.5.0.
+/// The compiler's wrapper for 0.5.0 and earlier versions. With Rust 1.100, this pass of LLVM stalls on `head` of 0.5.0.
 const WRAPPER: &str = r#"#!/bin/sh
 [ "$CARGO_CRATE_NAME" = head ] && set -- "$@" -Cllvm-args=-enable-constraint-elimination=false
 exec "$@"
@@ -54,13 +54,16 @@ fn build_in(checkout: &Path) -> Result<PathBuf> {
     };
     let mut build = Cargo::in_checkout(checkout).command(arguments);
     // These belong to this checkout and its `.cargo/config.toml`.
-    for variable in ["ROCKSDB_LIB_DIR", "CARGO_TARGET_DIR"] {
+    for variable in ["ROCKSDB_LIB_DIR", "RUSTC_WORKSPACE_WRAPPER", "CARGO_TARGET_DIR"] {
         build.env_remove(variable);
     }
-    // Each checkout needs its own wrapper, as `.cargo/config.toml` explains.
-    let script = format!("{WRAPPER}# {}\n", checkout.display());
-    let wrapper = cache::script("before-wrapper", &script)?.join("before-wrapper");
-    build.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
+    // Later versions have this file, and are measured with all optimizations.
+    if !checkout.join(".cargo/workspace-wrapper").exists() {
+        // Each checkout needs its own wrapper, as `.cargo/config.toml` explains.
+        let script = format!("{WRAPPER}# {}\n", checkout.display());
+        let wrapper = cache::script("before-wrapper", &script)?.join("before-wrapper");
+        build.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
+    }
     succeed(&mut build)?;
     Ok(checkout.join("target/release/varve"))
 }
