@@ -171,18 +171,11 @@ impl<'a> RemainingFragment<'a> {
         self.scan.borrow().as_ref().map(|scan| scan.selection().ranges(width)).unwrap_or_default()
     }
 
-    /// The first `series` of the selection, which stays undivided.
+    /// The series at these places, unless nothing is selected. The selection can still be read as a whole.
     #[must_use]
-    pub fn first_series(&self, series: usize) -> Option<RefRange<'a>> {
+    pub fn range(&self, places: Range<usize>) -> Option<RefRange<'a>> {
         let selection = Arc::clone(self.scan.borrow().as_ref()?.selection());
-        Some(RefRange(HeadScan::of_places(selection, 0..series.min(self.series))))
-    }
-
-    /// Divides the selection, which is then read through the returned ranges only.
-    pub fn divide(&self, places: Vec<Range<usize>>) -> Vec<RefRange<'a>> {
-        let Some(scan) = self.scan.take() else { return Vec::new() };
-        let range = |places| RefRange(HeadScan::of_places(Arc::clone(scan.selection()), places));
-        places.into_iter().map(range).collect()
+        Some(RefRange(HeadScan::of_places(selection, places)))
     }
 
     /// What has to be run over this source, if anything.

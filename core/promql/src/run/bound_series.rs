@@ -47,4 +47,9 @@ impl BoundSeries {
     pub const fn roster(&self) -> &SharedRoster {
         &self.roster
     }
+
+    /// Releases the memory of tables that will not be used.
+    pub fn discard(self, rt: &dyn OperatorRuntime) {
+        rt.release(self.bytes);
+    }
 }

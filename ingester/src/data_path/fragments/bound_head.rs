@@ -61,8 +61,13 @@ impl<'a> BoundHead<'a> {
                 HeadWork::OnePass(BoundFragment::bind(fragment, remaining, rt, &mut sink)?)
             }
             (Some(fragment), Some(places)) => {
-                let ranges = remaining.divide(places);
-                HeadWork::Ranges(Box::new(BoundRanges::bind(fragment, ranges, rt, &mut sink)?))
+                let ranges = places.into_iter().filter_map(|places| remaining.range(places));
+                match BoundRanges::bind(fragment, ranges.collect(), rt, &mut sink)? {
+                    Some(ranges) => HeadWork::Ranges(Box::new(ranges)),
+                    None => {
+                        HeadWork::OnePass(BoundFragment::bind(fragment, remaining, rt, &mut sink)?)
+                    }
+                }
             }
         };
         Ok(Self { work, sink, took: *took + started.elapsed() })

@@ -8,6 +8,7 @@
 //! ranges as many do. So its result depends on neither cores nor timing. The querier sees one answer for the head.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arrow_array::RecordBatch;
 use head::select::{RefRange, RemainingFragment};
@@ -32,15 +33,15 @@ const PART_CELLS: usize = 4 * TILE_CELLS;
 /// The fewest series in such a part: those whose chunks are read together.
 const PART_SERIES_MIN: usize = 512;
 
-/// The number of series whose groups decide whether an aggregation is divided.
+/// The number of series that are grouped first, to see whether dividing an aggregation is worth trying.
 const PROBED_SERIES: usize = 8_192;
 
-/// The most groups that the probed series may make. Each range has its own labels and states beside the merged ones, so with
-/// more groups, ranges could exceed memory limits that one pass keeps.
-const PROBED_GROUPS_MAX: usize = PROBED_SERIES / 4;
+/// The limit for the probed series.
+const PROBED_STATES_MAX: StatesLimit = StatesLimit { groups: 2_048, value_bytes: 4 << 20 };
 
-/// The most memory that the values of these groups may take.
-const PROBED_BYTES_MAX: usize = 4 << 20;
+/// The limit for each range, which has up to four times as many series as the probe. After an explosion of series, later
+/// ranges have far more groups than the probed series suggest.
+const RANGE_STATES_MAX: StatesLimit = StatesLimit { groups: 8_192, value_bytes: 16 << 20 };
 
 /// The assumed size of a native histogram in a result: that of about 120 buckets.
 const HISTOGRAM_BYTES: usize = 1 << 10;
@@ -52,6 +53,13 @@ pub(crate) struct RangeSizes {
     pub(super) refs: u32,
     /// A head with fewer selected series is computed in one pass.
     pub(super) series_min: usize,
+}
+
+/// The largest states with which an aggregation is divided. Each range has its own labels and states beside the merged ones,
+/// so with larger ones, ranges could exceed memory limits that one pass keeps.
+struct StatesLimit {
+    groups: usize,
+    value_bytes: usize,
 }
 
 /// The ranges of a head whose roster is sent.
@@ -85,6 +93,13 @@ impl Default for RangeSizes {
     }
 }
 
+impl StatesLimit {
+    fn is_exceeded(&self, fragment: &Fragment, groups: usize, histogram_series: usize) -> bool {
+        let bytes = step_bytes(groups, 1, histogram_series).saturating_mul(fragment.grid.steps);
+        fragment.aggregate.is_some() && (groups > self.groups || bytes > self.value_bytes)
+    }
+}
+
 impl RangeSizes {
     /// The places of the series in each range; `None` if the head is computed in one pass.
     ///
@@ -105,16 +120,15 @@ impl RangeSizes {
         remaining: &RemainingFragment<'_>,
         rt: &dyn OperatorRuntime,
     ) -> Result<bool, OpError> {
-        let probed = remaining.first_series(PROBED_SERIES.min(self.refs as usize));
+        let length = PROBED_SERIES.min(self.refs as usize).min(remaining.series());
+        let probed = remaining.range(0..length);
         let Some((fragment, probed)) = remaining.fragment().zip(probed) else { return Ok(false) };
         let Some(aggregate) = &fragment.aggregate else { return Ok(false) };
         let histogram_series = probed.histogram_series();
         let mut meter = Meter::new(rt);
         let map = probed.into_scan().groups(&aggregate.grouping, fragment.drops_name(), &mut meter);
         meter.release();
-        let groups = map?.groups.len();
-        let bytes = step_bytes(groups, 1, histogram_series).saturating_mul(fragment.grid.steps);
-        Ok(groups > PROBED_GROUPS_MAX || bytes > PROBED_BYTES_MAX)
+        Ok(PROBED_STATES_MAX.is_exceeded(fragment, map?.groups.len(), histogram_series))
     }
 
     fn places_by_size(self, remaining: &RemainingFragment<'_>) -> Option<Vec<Range<usize>>> {
@@ -139,35 +153,49 @@ impl RangeSizes {
 }
 
 impl<'a> BoundRanges<'a> {
-    /// Names or groups the series of all ranges, and sends their roster.
+    /// Names or groups the series of all ranges, and sends their roster. Returns `None`, and sends nothing, for an
+    /// aggregation that needs one pass because a range has large states.
     pub(super) fn bind(
         fragment: &'a Fragment,
         unbound: Vec<RefRange<'a>>,
         rt: &'a JobRt<'a>,
         out: &mut dyn FragmentSink,
-    ) -> Result<Self, OpError> {
+    ) -> Result<Option<Self>, OpError> {
+        let needs_one_pass = AtomicBool::new(false);
         let bind = |range: RefRange<'a>| {
             rt.check()?;
+            if needs_one_pass.load(Ordering::Relaxed) {
+                return Ok(None);
+            }
             rt.write_roster(|meter| range.write_roster(meter))?;
             let histogram_series = range.histogram_series();
             let scan = range.into_scan();
             let series = BoundSeries::bind(fragment, &*scan, rt)?;
-            Ok(BoundRange { scan, series, histogram_series })
+            if RANGE_STATES_MAX.is_exceeded(fragment, series.roster().len(), histogram_series) {
+                needs_one_pass.store(true, Ordering::Relaxed);
+                series.discard(rt);
+                return Ok(None);
+            }
+            Ok(Some(BoundRange { scan, series, histogram_series }))
         };
         let mut ranges = Vec::with_capacity(unbound.len());
-        // All of these results are kept anyway.
+        // A range that is bound early needs no additional memory, because all are kept until they run.
         let unbound = unbound.into_iter().map(|range| SizedRange { range, bytes: 0 }).collect();
         in_order::run(rt, unbound, 0, &bind, |_, turn| {
-            ranges.push(match turn {
+            ranges.extend(match turn {
                 Turn::Pending(range) => bind(range)?,
                 Turn::Computed(range) => range,
             });
             Ok(())
         })?;
+        if needs_one_pass.into_inner() {
+            ranges.into_iter().for_each(|range| range.series.discard(rt));
+            return Ok(None);
+        }
         let rosters = ranges.iter().map(|range| SharedRoster::clone(range.series.roster()));
         let merger = RangeMerger::new(fragment, &rosters.collect::<Vec<_>>(), rt)?;
         out.roster(SharedRoster::clone(merger.roster()))?;
-        Ok(Self { fragment, rt, ranges, merger })
+        Ok(Some(Self { fragment, rt, ranges, merger }))
     }
 
     /// As [`BoundFragment::result_cells`].

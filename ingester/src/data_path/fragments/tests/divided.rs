@@ -31,10 +31,13 @@ static HEAD: LazyLock<Arc<Head>> = LazyLock::new(|| {
         let [host, zone, text] = [id / 100, id % 7, id].map(|number| number.to_string());
         // Both halves of the series have each of its values.
         let twin = (id % (SERIES / 2)).to_string();
+        // The first third shares one value, and each later third has all values, as after an explosion of series.
+        let late = (id.max(SERIES / 3) % (SERIES / 3)).to_string();
         let pairs = [
             ("__name__", "load"),
             ("host", &*host),
             ("id", &*text),
+            ("late", &*late),
             ("twin", &*twin),
             ("zone", &*zone),
         ];
@@ -298,21 +301,26 @@ async fn rows_of_histograms_are_streamed_within_the_memory_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_aggregation_with_large_states_needs_no_more_memory_than_in_one_pass() {
-    let grid = Grid { start_ms: BASE_MS + 360_000, step_ms: 100, steps: 1_024 };
-    let sum = Some(aggregate(AggregateOp::Sum, &["twin"]));
-    let mut fragment = Fragment { grid, ..fragment(NEWEST, sum) };
-    fragment.selector.matchers.push(Matcher::equal("zone", "6").negated());
-    let halves = RangeSizes { refs: 2_304, series_min: 2 };
-    let peak_bytes = async |ranges| {
-        let query = Arc::new(PeakMemory::default());
-        let account = Account::of(Arc::<PeakMemory>::clone(&query));
-        let fragment = Fragment { account, ..fragment.clone() };
-        streamed_bytes(&HEAD, fragment, QueryLimits { ranges, ..limits() }).await.unwrap();
-        query.peak_bytes.load(Ordering::Relaxed)
-    };
-    let one_pass = peak_bytes(RangeSizes::default()).await;
-    let divided = peak_bytes(halves).await;
-    assert!(divided <= one_pass + one_pass / 5, "{divided} {one_pass}");
+    let thirds = RangeSizes { refs: 1_536, series_min: 2 };
+    // The first case exceeds only the limit of the probe, and the second only that of a range.
+    for (label, steps) in [("twin", 1_024), ("late", 2_048)] {
+        let grid = Grid { start_ms: BASE_MS + 360_000, step_ms: 100, steps };
+        let sum = Some(aggregate(AggregateOp::Sum, &[label]));
+        let mut fragment = Fragment { grid, ..fragment(NEWEST, sum) };
+        fragment.selector.matchers.push(Matcher::equal("zone", "6").negated());
+        let measure = async |ranges| {
+            let query = Arc::new(PeakMemory::default());
+            let account = Account::of(Arc::<PeakMemory>::clone(&query));
+            let fragment = Fragment { account, ..fragment.clone() };
+            let limits = QueryLimits { ranges, ..limits() };
+            let tile_bytes = streamed_bytes(&HEAD, fragment, limits).await.unwrap();
+            (tile_bytes, query.peak_bytes.load(Ordering::Relaxed))
+        };
+        let (expected_tile_bytes, one_pass) = measure(RangeSizes::default()).await;
+        let (tile_bytes, divided) = measure(thirds).await;
+        assert_eq!(tile_bytes, expected_tile_bytes, "{label}");
+        assert!(divided <= one_pass + one_pass / 5, "{label}: {divided} {one_pass}");
+    }
 }
 
 /// A query that records the most memory that it was charged.
