@@ -62,12 +62,12 @@ impl LoadBudget for ReplicaMemory {
     }
 }
 
-/// The memory that replaying a log may add to loaded checkpoints.
+/// Estimates the memory that replaying a log adds to loaded checkpoints.
 ///
-/// Open chunks are about half of what is loaded, and their buffers grow by half. The log's share is capped, because a log that
-/// is kept for another replica is mostly not replayed.
+/// Open chunks can be three quarters of what is loaded, and all their buffers can grow at once: by half, rounded up to a size
+/// class. The log's share is capped, because a log that is kept for another replica is mostly not replayed.
 fn replay_bytes(loaded_bytes: u64, log_bytes: u64) -> u64 {
-    loaded_bytes / 4 + log_bytes.min(loaded_bytes)
+    loaded_bytes / 2 + log_bytes.min(loaded_bytes)
 }
 
 impl ReplicaMemory {
@@ -185,21 +185,27 @@ mod tests {
 
     #[test]
     fn concurrent_loads_leave_room_for_the_replay() {
-        assert!(!is_exhausted::<700>(Some(100)));
-        assert!(is_exhausted::<700>(Some(200)));
-        assert!(is_exhausted::<850>(Some(0)));
+        assert!(!is_exhausted::<600>(Some(50)));
+        assert!(is_exhausted::<600>(Some(150)));
+        assert!(is_exhausted::<700>(Some(0)));
+    }
+
+    /// The memory campaign's `resized` with 4 GiB, scaled to this ceiling. Its replay would add 430 MiB.
+    #[test]
+    fn nearly_full_chunks_of_noisy_series_are_not_replayed_at_once() {
+        assert!(is_exhausted::<617>(Some(162)));
     }
 
     #[test]
-    fn a_node_that_needs_two_fifths_of_its_memory_loads_concurrently_with_any_log() {
-        assert!(!is_exhausted::<400>(Some(50_000)));
+    fn a_node_that_needs_a_third_of_its_memory_loads_concurrently_with_any_log() {
+        assert!(!is_exhausted::<365>(Some(50_000)));
     }
 
     #[test]
     fn chunks_are_sealed_first_if_a_partition_fits_only_without_its_log() {
         let memory =
             ReplicaMemory::new(ProcessMemory::measured_by(1_000 << 20, || Some(600 << 20)));
-        memory.series.lock().extend([0, 1].map(|id| (PartitionId(id), 300_000)));
+        memory.series.lock().extend([0, 1].map(|id| (PartitionId(id), 250_000)));
         for (log_mib, has_room) in [(20, true), (200, false)] {
             memory.begin_concurrent(log_mib << 20);
             memory.end_concurrent();
