@@ -21,8 +21,12 @@ fn a_component_logs_more_as_soon_as_its_level_is_changed() {
     let answer = node.request("PUT /-/log-level?level=openraft=trace", "", b"");
     assert_eq!(answer.status, 200, "{}", answer.text());
     assert!(answer.text().contains("openraft=trace,"), "{}", answer.text());
-    let is_quiet = answer.text().contains("openraft::raft::raft_inner=off");
-    assert!(is_quiet, "calls to a stopped replica are no errors: {}", answer.text());
+    let is_quiet = answer.text().contains("openraft::raft=off");
+    assert!(
+        is_quiet,
+        "abandoned calls, and calls to a stopped replica, are not errors: {}",
+        answer.text()
+    );
     // Its timer logs at this level, and by default nothing but errors.
     node.await_log("level=debug target=openraft");
     node.stop();

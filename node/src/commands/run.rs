@@ -23,19 +23,19 @@ use crate::version::{Build, VERSION};
 use crate::wiring::reload::Reloader;
 use crate::wiring::roles::{Node, TASKS_DEADLINE};
 
-/// What holds beside a mere level. Some libraries' `info` is of use to their authors only; openraft also warns of what is
-/// usual when a leader is elected. Whoever wants fewer lines still wants to know who has changed what.
+/// The directives that are added to the global levels `warn`, `info` and `debug`. The `info` lines of some libraries help
+/// only their authors, and openraft warns during every normal election. The audit log is also wanted at `warn`.
 ///
-/// `raft_inner`, `stream_append` and the heartbeat worker log an error for each call to a replica that has stopped, also on
-/// a shutdown or after a split. A replica that fails is logged by `openraft::core`, and by the ingester when it
-/// opens the replica again.
+/// `openraft::raft` and the heartbeat worker log an error for each call to a replica that has stopped, also on a shutdown
+/// or after a split. `openraft::raft` also logs one when a caller stops waiting, as a heartbeat does on a busy node. That
+/// prefix includes `openraft::raft_state`, which logs no errors. A replica that fails is logged by `openraft::core`, and
+/// by the ingester when it opens the replica again.
 ///
 /// `object_store` logs each retry, and returns the final error to its caller.
-const QUIET: [&str; 8] = [
+const QUIET: [&str; 7] = [
     "openraft=error",
     "openraft::core::heartbeat::worker=off",
-    "openraft::raft::raft_inner=off",
-    "openraft::raft::stream_append=off",
+    "openraft::raft=off",
     "datafusion=warn",
     "hyper=warn",
     "object_store=warn",
