@@ -20,7 +20,7 @@ use crate::archive::Archive;
 const REMEMBERED: u64 = 2_000;
 
 /// Some of a partition's samples of a day: what an object of the inbox has.
-type ShippedSpan = (PartitionLog, Day, ClosedSpan);
+pub(crate) type ShippedSpan = (PartitionLog, Day, ClosedSpan);
 
 /// The finished merges.
 #[derive(Debug, Default, Clone)]
@@ -201,6 +201,6 @@ fn piece_of(merge: &FinishedMerge) -> Option<FinishedPiece> {
     Some(FinishedPiece { name, merge: merge.number, has_failed: outcome.error.is_some() })
 }
 
-fn span_of(object: &ShipmentObject) -> ShippedSpan {
+pub(crate) fn span_of(object: &ShipmentObject) -> ShippedSpan {
     (object.shipment.log, object.shipment.day, object.shipment.span)
 }

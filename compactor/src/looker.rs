@@ -21,7 +21,7 @@ use crate::import::{IMPORT_PAUSE, ImportQueue};
 use crate::merge::Merger;
 use crate::purge::Purges;
 use crate::resources::MergeResources;
-use crate::restore::Inherited;
+use crate::restore::{EarlierShipments, Inherited};
 use crate::store_failure::StoreFailure;
 
 /// The pause between two looks at the archive when there is nothing to do, or its store is away.
@@ -36,6 +36,7 @@ pub(crate) struct Looker {
     resources: MergeResources,
     history: History,
     backlog: Backlog,
+    earlier_shipments: EarlierShipments,
     /// The newest merge of an older version that was checked for gaps.
     checked: u64,
     idle_pauses: Backoff,
@@ -51,6 +52,7 @@ impl Looker {
             resources,
             history: History::default(),
             backlog: Backlog::default(),
+            earlier_shipments: EarlierShipments::default(),
             checked: 0,
             idle_pauses: Backoff::new(PAUSE, PAUSE),
             has_open_merge: false,
@@ -177,7 +179,10 @@ impl Looker {
         let plan = match merges.open(number).await? {
             Some(plan) => plan,
             None if self.inherited().is_pending() => {
-                return Box::pin(self.inherited().advance()).await.map(|()| true);
+                let inherited =
+                    Inherited { archive: &self.resources.archive, history: &self.history };
+                Box::pin(inherited.advance(&mut self.earlier_shipments)).await?;
+                return Ok(true);
             }
             None => {
                 self.has_open_merge = false;

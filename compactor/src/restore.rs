@@ -9,6 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use archive::Path;
 use archive::copies::{CopiedDay, CopyObject, RecoveryCopies};
 use archive::hand_over::ArchiveStep;
 use archive::inbox::ShipmentObject;
@@ -18,13 +19,39 @@ use model::{Failure, TimestampMs};
 use tracing::{error, info};
 
 use crate::archive::Archive;
-use crate::history::History;
+use crate::history::{History, ShippedSpan, span_of};
 
 /// The shipments and recovery copies of lost clusters, and of logs that have gone back.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Inherited<'a> {
     pub(crate) archive: &'a Archive,
     pub(crate) history: &'a History,
+}
+
+/// The cluster's own shipments that may have samples which its logs have lost: those that existed when this compactor
+/// first saw the orphans. Later ones are left to ordinary merges, or a restore would not end while they keep arriving.
+#[derive(Debug, Default)]
+pub(crate) struct EarlierShipments {
+    orphans: BTreeSet<Path>,
+    /// Not paths, because an erasure renames the shipments that it rewrites.
+    spans: BTreeSet<ShippedSpan>,
+}
+
+impl EarlierShipments {
+    /// Returns the earlier shipments in `own`, which must have been listed after `orphans`.
+    fn select(
+        &mut self,
+        orphans: &[CopyObject],
+        mut own: Vec<ShipmentObject>,
+    ) -> Vec<ShipmentObject> {
+        // An unknown orphan may be of logs that have gone back since the last listing.
+        if orphans.iter().any(|it| !self.orphans.contains(&it.path)) {
+            self.orphans = orphans.iter().map(|it| it.path.clone()).collect();
+            self.spans = own.iter().map(span_of).collect();
+        }
+        own.retain(|it| self.spans.contains(&span_of(it)));
+        own
+    }
 }
 
 impl Inherited<'_> {
@@ -56,7 +83,7 @@ impl Inherited<'_> {
     }
 
     /// Begins the merge of the newest day that is left, or ends the restore.
-    pub(crate) async fn advance(&self) -> Result<(), Failure> {
+    pub(crate) async fn advance(&self, earlier: &mut EarlierShipments) -> Result<(), Failure> {
         let Self { archive, history } = self;
         // Copies first: a cluster that is not fenced yet deletes them after it has shipped their samples.
         let objects = self.copy_objects().await?;
@@ -69,8 +96,8 @@ impl Inherited<'_> {
         let (inbox, own): (Vec<_>, Vec<_>) =
             archive.inbox.list().await?.into_iter().partition(is_input);
         if !orphans.is_empty() {
-            // These have what the logs had shipped before they went back. They get no receipt, since their days are not complete.
-            copies.extend(own);
+            // These shipments get no receipt, since their days are not complete.
+            copies.extend(earlier.select(&orphans, own));
         }
         copies.retain(|it| !history.has_recovered(&it.path));
         let shipments = inbox.iter().filter(|it| history.merge_of(it).is_none());

@@ -258,3 +258,68 @@ async fn orphans_and_shipments_are_merged_whatever_request_fails_and_no_purged_s
         }
     }
 }
+
+/// A cluster whose logs have gone back, and a compactor that has begun to merge its orphans.
+async fn recovering_cluster() -> (TestStore, Looker) {
+    let (store, _) = lost_cluster().await;
+    let copies = RecoveryCopies::new(store.open());
+    copies.orphan_all().await.unwrap();
+    copies.recover(BASE_MS + 2 * DAY_MS).await.unwrap();
+    let mut compactor = compactor(&store);
+    assert!(compactor.look().await.unwrap());
+    (store, compactor)
+}
+
+async fn is_recovered(store: &TestStore) -> bool {
+    RecoveryCopies::new(store.open()).recover(BASE_MS + 2 * DAY_MS).await.unwrap().is_merged
+}
+
+async fn finish_recovery(store: &TestStore, compactor: &mut Looker) {
+    for _ in 0..10 {
+        compactor.look().await.unwrap();
+    }
+    assert!(is_recovered(store).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn orphans_are_merged_although_shipments_arrive_faster_than_merges_end() {
+    let (store, mut compactor) = recovering_cluster().await;
+    let inbox = archive(&store).inbox;
+    let mut running = partition(0, &[]);
+    running.log.generation += 1;
+    let hours: Vec<i64> = (49..69).step_by(2).collect();
+    for hour in &hours {
+        running.write(&at_hours(&[*hour]));
+        running.ship(&inbox, BASE_MS + (hour + 1) * HOUR_MS, NEXT_DAY).await;
+        compactor.look().await.unwrap();
+    }
+    assert!(is_recovered(&store).await);
+    assert_has(&store, &[1, 3, 5, 25]).await;
+
+    running.ship(&inbox, BASE_MS + 74 * HOUR_MS, Day::NONE).await;
+    merge_all(&store).await;
+    let day = Day(DAY.0 + 2);
+    assert_eq!(read(&store, day).await, expected(&at_hours(&hours), day));
+}
+
+#[tokio::test(start_paused = true)]
+async fn logs_that_go_back_during_a_recovery_have_their_new_shipments_merged_by_it() {
+    let (store, mut compactor) = recovering_cluster().await;
+    partition(0, &[27]).ship(&archive(&store).inbox, BASE_MS + 28 * HOUR_MS, DAY).await;
+    copy(&store, 0, &[29]).await;
+    RecoveryCopies::new(store.open()).orphan_all().await.unwrap();
+    finish_recovery(&store, &mut compactor).await;
+    assert_has(&store, &[1, 3, 5, 25, 27, 29]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shipment_that_is_replaced_during_a_recovery_is_still_merged_by_it() {
+    let (store, mut compactor) = recovering_cluster().await;
+    let inbox = archive(&store).inbox;
+    for object in inbox.list().await.unwrap() {
+        inbox.delete(&object).await.unwrap();
+    }
+    partition(0, &[1, 3]).ship(&inbox, BASE_MS + 4 * HOUR_MS, DAY.previous()).await;
+    finish_recovery(&store, &mut compactor).await;
+    assert_has(&store, &[1, 3, 5, 25]).await;
+}
