@@ -97,6 +97,11 @@ impl Follower {
         };
         // The cluster's decision cannot be undone, so the store is verified first.
         let visited = store.visit(&ingester.member()).await;
+        // The store may not have answered in time at the start.
+        let is_new = ingester.topology.current().archive.version == 0;
+        if is_new && visited.as_ref().is_err_and(|error| !may_hide_history(error)) {
+            self.users.warn_queries(None);
+        }
         visited.inspect_err(|error| suspend_if_foreign(ingester, error))?;
         Ok(ingester.meta.propose(ArchiveCommand::Found(location)).await.map(drop)?)
     }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use testkit::command::ask;
+use testkit::moto::{Access, MotoBucket, VARIABLES, Verdict};
 use testkit::varve::Varve;
 
 use crate::{
@@ -72,6 +73,21 @@ fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
         response.expect("the node responds").1.contains("has never reached its --archive.url")
     };
     assert_eq!((warns("0"), warns(&ran_at)), (true, false));
+}
+
+#[test]
+#[ignore = "needs moto"]
+fn queries_stop_warning_once_the_store_says_that_the_bucket_does_not_exist() {
+    let site = Site::new();
+    let bucket = MotoBucket::start("late", Access::By(|_| Verdict::Refuse(503, "SlowDown", "")));
+    let node = site.node("node").with_variable(URL, &bucket.url());
+    let node = VARIABLES.iter().fold(node, |node, (name, value)| node.with_variable(name, value));
+    let node = node.started();
+    let warns = || node.get("/api/v1/labels").1.contains("has never reached its --archive.url");
+    assert!(warns());
+
+    bucket.allow(Access::By(|_| Verdict::Refuse(404, "NoSuchBucket", "")));
+    node.await_that("the warning to end", || !warns());
 }
 
 #[test]
