@@ -97,13 +97,23 @@ impl Follower {
         };
         // The cluster's decision cannot be undone, so the store is verified first.
         let visited = store.visit(&ingester.member()).await;
-        // The store may not have answered in time at the start.
-        let is_new = ingester.topology.current().archive.version == 0;
-        if is_new && visited.as_ref().is_err_and(|error| !may_hide_history(error)) {
-            self.users.warn_queries(None);
+        if visited.as_ref().is_err_and(|error| !error.is_retryable()) {
+            self.end_needless_warning(ingester, &store).await;
         }
         visited.inspect_err(|error| suspend_if_foreign(ingester, error))?;
         Ok(ingester.meta.propose(ArchiveCommand::Found(location)).await.map(drop)?)
+    }
+
+    /// Queries warn if the store did not answer at the start. A store that cannot be used may still show that it has no history.
+    async fn end_needless_warning(&self, ingester: &ArchiveNode, store: &ArchiveStore) {
+        let has_no_history = match owner(store).await {
+            Ok(found) => found.is_none_or(|found| found == ingester.meta.cluster_id()),
+            Err(error) => !may_hide_history(&error),
+        };
+        // A cluster that has had an archive may warn for another reason.
+        if has_no_history && ingester.topology.current().archive.version == 0 {
+            self.users.warn_queries(None);
+        }
     }
 
     /// Only ingesters propose an archive. Fails, and has queries warn, while the configured store may have an earlier

@@ -63,6 +63,8 @@ impl MotoBucket {
     /// Creates the bucket, unless it is to be missing.
     #[must_use]
     pub fn start(name: &'static str, access: Access) -> Self {
+        // Otherwise a node's first request would wait for the start of moto.
+        LazyLock::force(&MOTO);
         let state = Arc::new(Mutex::new(State { access: Access::Missing, seen: Vec::new() }));
         let shared = Arc::clone(&state);
         let address = serve_forever(move |client| serve(client, &shared));

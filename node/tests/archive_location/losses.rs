@@ -77,17 +77,24 @@ fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
 
 #[test]
 #[ignore = "needs moto"]
-fn queries_stop_warning_once_the_store_says_that_the_bucket_does_not_exist() {
-    let site = Site::new();
-    let bucket = MotoBucket::start("late", Access::By(|_| Verdict::Refuse(503, "SlowDown", "")));
-    let node = site.node("node").with_variable(URL, &bucket.url());
-    let node = VARIABLES.iter().fold(node, |node, (name, value)| node.with_variable(name, value));
-    let node = node.started();
-    let warns = || node.get("/api/v1/labels").1.contains("has never reached its --archive.url");
-    assert!(warns());
+fn queries_stop_warning_once_a_store_that_cannot_be_used_shows_that_it_has_no_history() {
+    let missing = Access::By(|_| Verdict::Refuse(404, "NoSuchBucket", ""));
+    for (name, access) in [("missing", missing), ("empty", Access::ReadOnly)] {
+        let site = Site::new();
+        let bucket = MotoBucket::start(name, Access::By(|_| Verdict::Refuse(503, "SlowDown", "")));
+        let node = site.node("node").with_variable(URL, &bucket.url());
+        let node = VARIABLES.iter().fold(node, |node, (key, value)| node.with_variable(key, value));
+        let node = node.started();
+        let warns = || {
+            let (status, response) = node.get("/api/v1/labels");
+            assert_eq!(status, 200, "{response}");
+            response.contains("has never reached its --archive.url")
+        };
+        assert!(warns());
 
-    bucket.allow(Access::By(|_| Verdict::Refuse(404, "NoSuchBucket", "")));
-    node.await_that("the warning to end", || !warns());
+        bucket.allow(access);
+        node.await_that(&format!("the warning about the {name} bucket to end"), || !warns());
+    }
 }
 
 #[test]
