@@ -18,11 +18,11 @@ use testkit::clock::{now_ms, pause};
 use testkit::varve::PENDING_WINDOWS;
 
 use self::monitor::Monitor;
-use self::schedule::Schedule;
+use self::schedule::{FILLED_AFTER_MS, Schedule};
 use self::sizing::Sizing;
 use super::MINUTE_MS;
 use super::deployment::{Deployment, TIMEOUT, retry};
-use super::journal::{Journal, lock};
+use super::journal::Journal;
 use super::samples::BackfilledDay;
 use super::traffic::Traffic;
 use crate::blast::join;
@@ -35,8 +35,6 @@ const FOUNDERS: usize = 3;
 const NODES: usize = 6;
 /// A split can become due at any time, and defers balancing for up to twenty minutes. The status reports that as a problem.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20 * 60).saturating_add(TIMEOUT);
-/// The growth or the kill may fall into this time.
-const BLOCKS_TIMEOUT: Duration = Duration::from_secs(8 * 60);
 
 /// Arguments of `soak`.
 #[derive(Debug, clap::Args)]
@@ -94,11 +92,6 @@ impl SoakArgs {
             let backfilled_ms = thread::scope(|scope| {
                 let events =
                     scope.spawn(|| Ok(self.cause_events(&mut deployment, &traffic, schedule)));
-                if schedule.covers_blocks() {
-                    scope.spawn(|| {
-                        journal.check("blocks are not compacted", await_blocks(&traffic, schedule))
-                    });
-                }
                 journal.check("the measurements are incomplete", monitor.run(self.minutes, out));
                 join(events)
             })?;
@@ -110,10 +103,8 @@ impl SoakArgs {
                 deployment.report("a day is not merged", outcome);
             }
             if schedule.covers_blocks() {
-                deployment.report(
-                    "blocks are not compacted",
-                    check_compacted_samples(&traffic, &monitor, schedule),
-                );
+                let outcome = check_blocks(&traffic, &monitor, schedule);
+                deployment.report("blocks are not compacted", outcome);
             }
             deployment.check_answers(&traffic);
             deployment.check_end(&traffic, STATUS_TIMEOUT);
@@ -121,7 +112,9 @@ impl SoakArgs {
                 writeln!(out, "this trial does not cover {omission}")?;
             }
             monitor.check_memory(self.series, out)
-        })
+        })?;
+        deployment.report("blocks are not compacted", await_no_pending_window(&deployment));
+        Ok(())
     }
 
     fn day(&self, age_days: i64) -> BackfilledDay {
@@ -158,39 +151,32 @@ impl SoakArgs {
     }
 }
 
-/// Waits until each node has compacted the window that ends at the even hour.
-///
-/// The nodes are checked one by one, from the time at which the window is filled. Later, each eviction seals chunks of that
-/// window, which is then pending until the next checkpoint. So there may be no moment at which all nodes have nothing pending.
-fn await_blocks(traffic: &Traffic<'_>, schedule: Schedule) -> anyhow::Result<()> {
-    // A partition counts the window as filled only once it has a later sample.
-    traffic.wait_until(schedule.filled_ms() + 2 * STEP_MS);
-    let mut waiting: Vec<usize> = (0..lock(traffic.endpoints).len()).collect();
-    retry(BLOCKS_TIMEOUT, || {
-        waiting.retain(|node| {
-            let url = lock(traffic.endpoints)[*node].url.clone();
-            let pending = Counters::read(&[url]).ok().and_then(|it| it.find(PENDING_WINDOWS));
-            pending != Some(0.0)
-        });
-        ensure!(waiting.is_empty(), "{PENDING_WINDOWS} was never 0 on the nodes {waiting:?}");
-        Ok(())
-    })
-}
-
-/// Checks that the live samples from before the even hour were compacted.
+/// Checks that the live samples from before the even hour were compacted under load.
 ///
 /// Each replica counts them, but a kill or a move can hide its count. So the sum must only reach one copy.
-fn check_compacted_samples(
+fn check_blocks(
     traffic: &Traffic<'_>,
     monitor: &Monitor<'_>,
     schedule: Schedule,
 ) -> anyhow::Result<String> {
     let sent = traffic.samples.count(schedule.even_hour_ms());
-    let minute = schedule.filled_ms() / MINUTE_MS;
+    let minute = (schedule.even_hour_ms() + FILLED_AFTER_MS - schedule.start_ms) / MINUTE_MS;
     let compacted = monitor.compacted_after(minute);
     let summary = format!(
         "the replicas compacted {compacted} samples after minute {minute}; the filled window has {sent}"
     );
     ensure!(compacted >= sent as f64, "{summary}");
     Ok(summary)
+}
+
+/// Waits until all replicas have compacted all filled windows.
+///
+/// The load must have ended. With churn, the last chunks of inactive series are sealed for half an hour after a window is
+/// filled, and each makes it pending until the next checkpoint of its replica.
+fn await_no_pending_window(deployment: &Deployment<'_>) -> anyhow::Result<String> {
+    retry(TIMEOUT, || {
+        let pending = Counters::read(&deployment.nodes.urls())?.find(PENDING_WINDOWS);
+        ensure!(pending == Some(0.0), "{PENDING_WINDOWS} is {pending:?}");
+        Ok("no window is waiting for block compaction".to_owned())
+    })
 }

@@ -10,7 +10,7 @@ use anyhow::ensure;
 use crate::qualification::{HOUR_MS, MINUTE_MS};
 
 pub(super) const FULL_MINUTES: i64 = 90;
-const FILLED_AFTER_MS: i64 = 5 * MINUTE_MS;
+pub(super) const FILLED_AFTER_MS: i64 = 5 * MINUTE_MS;
 const WINDOW_MS: i64 = 2 * HOUR_MS;
 /// A full run needs this long before the even hour for its backfills, and after it for the merge and the blocks.
 const MARGIN_MS: i64 = 15 * MINUTE_MS;
@@ -33,11 +33,6 @@ impl Schedule {
 
     pub(super) const fn even_hour_ms(self) -> i64 {
         (self.start_ms / WINDOW_MS + 1) * WINDOW_MS
-    }
-
-    /// The time from the start until the window before the even hour counts as filled.
-    pub(super) const fn filled_ms(self) -> i64 {
-        self.even_hour_ms() + FILLED_AFTER_MS - self.start_ms
     }
 
     /// The wait for a suitable start time. Fails if that is too long.
