@@ -53,7 +53,7 @@ pub(crate) struct Test {
     /// Also run the slow tests, those that need other programs, and those of the web UI.
     #[arg(long, conflicts_with_all = ["long", "kubernetes"])]
     full: bool,
-    /// With `--full`: skip the default suite.
+    /// With `--full`: skip the default suite and the web UI.
     #[arg(long, requires = "full")]
     ignored: bool,
     /// Install the missing programs, instead of listing them. Debian packages need root or sudo.
@@ -141,8 +141,8 @@ impl Test {
         command.envs(scripts.map(|folder| (SCRIPTS_VARIABLE, folder)));
         command.args(["--workspace", "--tests"]).envs(server_variables()?);
         let mut checks = Checks::default();
-        checks.record("web pages", pages::test(&build.program("varve")?, &[]));
         if !self.ignored {
+            checks.record("web pages", pages::test(&build.program("varve")?, &[]));
             // nextest cannot run the examples in doc comments.
             let mut examples = build.command(&["test", "--workspace", "--doc", "--quiet"]);
             checks.record("examples", succeed(&mut examples));

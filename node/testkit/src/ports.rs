@@ -14,7 +14,8 @@ use anyhow::bail;
 /// # Errors
 /// No port is free.
 pub fn free_socket_address() -> anyhow::Result<SocketAddr> {
-    const PORTS: Range<u32> = 10_000..32_000;
+    // The tests of the web UI use the ports from 20,000 on, and do not reserve them.
+    const PORTS: Range<u32> = 10_000..20_000;
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     // Other processes begin elsewhere.
