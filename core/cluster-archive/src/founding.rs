@@ -97,10 +97,13 @@ impl Follower {
         };
         // The cluster's decision cannot be undone, so the store is verified first.
         let visited = store.visit(&ingester.member()).await;
-        if visited.as_ref().is_err_and(|error| !error.is_retryable()) {
-            self.end_needless_warning(ingester, &store).await;
+        if let Err(error) = &visited {
+            suspend_if_foreign(ingester, error);
+            if !error.is_retryable() {
+                self.end_needless_warning(ingester, &store).await;
+            }
         }
-        visited.inspect_err(|error| suspend_if_foreign(ingester, error))?;
+        visited?;
         Ok(ingester.meta.propose(ArchiveCommand::Found(location)).await.map(drop)?)
     }
 

@@ -92,6 +92,13 @@ fn queries_stop_warning_once_a_store_that_cannot_be_used_shows_that_it_has_no_hi
         };
         assert!(warns());
 
+        // A store that cannot be read may have history.
+        bucket.allow(Access::By(|_| Verdict::Refuse(403, "AccessDenied", "")));
+        node.await_that("the refusal", || {
+            node.get("/api/v1/status/archive").1.contains("AccessDenied")
+        });
+        assert!(warns());
+
         bucket.allow(access);
         node.await_that(&format!("the warning about the {name} bucket to end"), || !warns());
     }
