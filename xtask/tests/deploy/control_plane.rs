@@ -215,7 +215,7 @@ impl Api {
     pub(crate) fn add_node(&self, name: &str, zone: &str) {
         let labels = json!({"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone});
         let status = json!({
-            "capacity": {"cpu": "64", "memory": "256Gi", "pods": "110"},
+            "capacity": {"cpu": "64", "memory": "256Gi", "ephemeral-storage": "100Gi", "pods": "110"},
             "addresses": [{"type": "InternalIP", "address": HOST}],
             "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
         });
