@@ -61,7 +61,7 @@ fn a_clone_with_the_line_endings_of_git_for_windows_builds() {
 fn a_checkout_builds_with_sccache() {
     let machine = tempfile::tempdir().unwrap();
     create_checkout(&machine.path().join("a"), "a").unwrap();
-    let sccache = installed("VARVE_SCCACHE");
+    let sccache = installed("VARVE_TEST_SCCACHE");
     let server =
         [("SCCACHE_DIR", "cache"), ("SCCACHE_SERVER_UDS", "socket"), ("SCCACHE_CONF", "none")];
     let server = server.map(|(variable, name)| (variable, machine.path().join(name)));

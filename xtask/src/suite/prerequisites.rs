@@ -9,17 +9,18 @@ use crate::machine::{self, Need};
 use crate::process::on_path;
 use crate::servers::{self, Tool};
 
-/// The tools that tests find by an environment variable.
+/// The tools that tests find by an environment variable. Begin a new name with `VARVE_TEST_`, because nodes inherit
+/// these variables, and warn of unknown ones.
 const VARIABLES: [(&str, Tool); 10] = [
     ("VARVE_CONSUL", servers::CONSUL),
     ("VARVE_FLASK_PYTHON3", servers::FLASK),
     ("VARVE_HELM", servers::HELM),
     ("VARVE_K6", servers::K6),
     ("VARVE_PYTHON3", servers::READERS),
-    ("VARVE_SCCACHE", servers::SCCACHE),
     ("VARVE_SENDERS_NODE", servers::NODE_JS),
     ("VARVE_SENDERS_NODE_PATH", servers::JS_SENDER),
     ("VARVE_SENDERS_PYTHON3", servers::PYTHON_SENDERS),
+    ("VARVE_TEST_SCCACHE", servers::SCCACHE),
     ("VARVE_WEED", servers::WEED),
 ];
 
