@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { before } from "node:test";
 import type { Page } from "playwright-core";
 import {
+  activate,
   assertAccessible,
   button,
   card,
@@ -88,7 +89,7 @@ visit("odd labels stay text in the table, the graph, the editor, the cardinality
   await assertOnlyText(page);
 
   await page.goto(`${node.pages}/cardinality?selector=odd`);
-  await page.getByRole("link", { name: "<u>name</u>" }).click();
+  await activate(page.getByRole("link", { name: "<u>name</u>" }));
   await shows(card(page, "Values of"), QUOTED);
   await assertOnlyText(page);
   assert.equal(await downloadCsv(page, card(page, "Values of")), `"Value","Series"\r\n${cell},1\r\n`);
@@ -136,7 +137,7 @@ visit(
 visit("an alert is silenced, and the silence is edited and expired", {}, async (page) => {
   const silences = async () => (await node.ask("api/v2/silences")).map((it: any) => [it.status.state, it.comment]);
   await page.goto(`${node.pages}/alerts`);
-  await page.getByRole("link", { name: "Silence", exact: true }).click();
+  await activate(page.getByRole("link", { name: "Silence", exact: true }));
   await shows(page, "The matchers select 1 alert now.");
   await page.getByLabel("Created by").fill("<u>anna</u>");
   await page.getByLabel("Comment").fill(ODD);
@@ -153,8 +154,8 @@ visit("an alert is silenced, and the silence is edited and expired", {}, async (
   await page.getByRole("link", { name: "Show alerts" }).click();
   await page.getByRole("link", { name: "silenced" }).click();
   await page.goto(`${node.pages}/alerts`);
-  await page.getByRole("link", { name: "silenced" }).click();
-  await page.getByRole("link", { name: "Edit" }).click();
+  await activate(page.getByRole("link", { name: "silenced" }));
+  await activate(page.getByRole("link", { name: "Edit" }));
   await page.getByLabel("Comment").fill("known");
   await button(page, "Save").click();
   await haveTexts(page.locator(".entry dd"), ["<u>anna</u>", "known"]);

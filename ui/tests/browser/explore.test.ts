@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { before } from "node:test";
-import { assertAccessible, button, formsTo, haveTexts, shows, visit } from "../rig/browser";
+import { activate, assertAccessible, button, formsTo, haveTexts, shows, visit } from "../rig/browser";
 import { remoteWrite, type SentSeries } from "../rig/remote_write";
 import { Varve } from "../rig/varve";
 
@@ -34,13 +34,13 @@ before(async () => {
 visit("a breakdown handles awkward names and a missing label, and filters are added and removed", {}, async (page) => {
   const heads = page.locator(".chart-head > :is(h3, strong)");
   await page.goto(`${node.pages}/explore?metric=sent.bytes_total&range=10m`);
-  await button(page, ROOM).click();
+  await activate(button(page, ROOM));
   await haveTexts(heads, [ODD, "2.05 KiB/s", `Without ${ROOM}`, "150 B/s", "hall", "10.5 B/s"]);
   for (const [value, rate] of [
     [ODD, "2.05 KiB/s"],
     [`Without ${ROOM}`, "150 B/s"],
   ]) {
-    await page.getByRole("link", { name: value, exact: true }).click();
+    await activate(page.getByRole("link", { name: value, exact: true }));
     await haveTexts(page.locator(".chart-legend"), [`Rate${rate}`]);
     await page.goBack();
   }

@@ -2,7 +2,17 @@
 
 import assert from "node:assert/strict";
 import { before } from "node:test";
-import { assertAccessible, button, downloadCsv, hasDrawn, haveTexts, queryPath, shows, visit } from "../rig/browser";
+import {
+  activate,
+  assertAccessible,
+  button,
+  downloadCsv,
+  hasDrawn,
+  haveTexts,
+  queryPath,
+  shows,
+  visit,
+} from "../rig/browser";
 import { remoteWrite } from "../rig/remote_write";
 import { Varve } from "../rig/varve";
 
@@ -69,7 +79,7 @@ visit("Grafana's interval variables are evaluated, survive formatting, and are n
   await haveTexts(page.locator(".cm-lintRange-error, .cm-lintPoint-error"), ["quota"]);
 
   await page.goto(`${node.pages}/${queryPath("quota[${__range_s}s]")}`);
-  await button(page, "Format").click();
+  await activate(button(page, "Format"));
   await shows(page, "it would lose a variable");
 });
 

@@ -5,6 +5,7 @@ import { before, test } from "node:test";
 import type { Page } from "playwright-core";
 import { formatExpr } from "../../src/pages/query/syntax_tree";
 import {
+  activate,
   assertAccessible,
   button,
   formsTo,
@@ -176,7 +177,7 @@ visit(
 
 visit("the history shows when alerts were pending and firing", {}, async (page) => {
   await page.goto(`${node.pages}/alerts`);
-  await button(page, "History").click();
+  await activate(button(page, "History"));
   await shows(page, "No alert was pending or firing in this range.");
 
   // Without a stale marker, a sample is current for five minutes.

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { assertAccessible, card, hasLoaded, haveTexts, shows, visit } from "../rig/browser";
+import { activate, assertAccessible, card, hasLoaded, haveTexts, shows, visit } from "../rig/browser";
 import { Varve } from "../rig/varve";
 
 const object = (name: string, spec: object) => ({ metadata: { namespace: "shop", name, uid: name }, spec });
@@ -46,7 +46,7 @@ visit("objects without effect and kinds that cannot be listed come first, with t
   assert.equal(await page.locator("a[href=kubernetes]").count(), 0);
 
   await page.goto(`${node.pages}/targets`);
-  await link.click();
+  await activate(link);
   const [kinds, objects] = [card(page, "Kinds with problems"), card(page, "Objects")];
   await haveTexts(objects.locator("td code"), ["shop/broken", "shop/static", "shop/api"]);
   await haveTexts(objects.locator(".badge"), ["invalid", "unsupported", "active"]);

@@ -4,7 +4,17 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { before } from "node:test";
 import type { Page } from "playwright-core";
-import { assertAccessible, button, hasLoaded, haveTexts, queryPath, screenshot, shows, visit } from "../rig/browser";
+import {
+  activate,
+  assertAccessible,
+  button,
+  hasLoaded,
+  haveTexts,
+  queryPath,
+  screenshot,
+  shows,
+  visit,
+} from "../rig/browser";
 import { eventually } from "../rig/eventually";
 import { remoteWrite } from "../rig/remote_write";
 import { BINARY, freeAddress, Varve } from "../rig/varve";
@@ -117,7 +127,7 @@ visit("jobs without targets say why, and pools can be chosen and collapsed", as(
 
 visit("a silence reaches the ruler, and hides the problem of its alert", as("anna"), async (page) => {
   await page.goto(`${querier.pages}/alerts`);
-  await page.getByRole("link", { name: "Silence", exact: true }).click();
+  await activate(page.getByRole("link", { name: "Silence", exact: true }));
   await shows(page, "The matchers select 1 alert now.");
   await page.getByLabel("Created by").fill("anna");
   await page.getByLabel("Comment").fill("known");

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { before } from "node:test";
 import {
+  activate,
   assertAccessible,
   button,
   card,
@@ -144,7 +145,7 @@ visit(
 visit("a native histogram shows its buckets", {}, async (page) => {
   await remoteWrite(node, [{ labels: { __name__: "latency" }, value: { buckets: [1, 5, 2], sum: 14 } }]);
   await page.goto(`${node.pages}/${queryPath("latency")}`);
-  await page.getByText("count 8, sum 14").click();
+  await activate(page.locator("summary", { hasText: "count 8, sum 14" }));
   await haveTexts(page.locator("details td code"), ["(0.5, 1]", "1", "(1, 2]", "5", "(2, 4]", "2"]);
   await assertAccessible(page);
   await page.getByRole("tab", { name: "Graph" }).click();
@@ -240,7 +241,7 @@ visit(
     const note = "=<img src=x>";
     await remoteWrite(node, [{ labels: { __name__: "sql_notes", note }, value: 3 }]);
     await page.goto(`${node.pages}/${queryPath("sql_notes")}`);
-    await page.getByRole("tab", { name: "SQL" }).click();
+    await activate(page.getByRole("tab", { name: "SQL" }));
     await page.getByRole("button", { name: "Your expression" }).click();
     await shows(page, "1 row in");
     const run = async (sql: string) => {
@@ -263,7 +264,7 @@ visit(
     await haveTexts(page.locator(".cm-content"), ["sql_notes"]);
 
     await page.goto(`${node.pages}/queries?search=9007199254740993`);
-    await page.getByRole("link", { name: "SELECT note" }).first().click();
+    await activate(page.getByRole("link", { name: "SELECT note" }).first());
     await shows(page, "1 row in");
   },
 );

@@ -86,6 +86,14 @@ export function card(page: Page, title: string): Locator {
   return page.locator(".card", { has: page.getByRole("heading", { name: title }) });
 }
 
+/**
+ * Activates a link or a button with the Enter key, on a page that may still be loading. A click would be lost if a
+ * response moved the element between mouse down and mouse up. Unlike a click, this does not wait for it to be enabled.
+ */
+export async function activate(element: Locator): Promise<void> {
+  await element.press("Enter");
+}
+
 /** Waits until something visible has the text. */
 export async function shows(within: Page | Locator, text: string | RegExp): Promise<void> {
   await within.getByText(text).filter({ visible: true }).first().waitFor();
