@@ -82,7 +82,7 @@ pub trait RulerLease: Debug + Send + Sync + 'static {
     fn is_fresh(&self) -> bool;
 
     /// The cluster's verdict on the clock of this process. A ruler deletes by age only if its clock is right. With a wrong
-    /// clock, it has units only if all rulers' clocks are wrong.
+    /// clock, it has units only if no ruler has been fit for three seconds.
     fn clock(&self) -> ClockVerdict {
         ClockVerdict::Right
     }

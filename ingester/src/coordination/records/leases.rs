@@ -5,7 +5,7 @@
 //! | a ruler says nothing for three seconds | others get them at once: it has stopped a second ago |
 //! | one leaves in order | others get them at once |
 //! | one comes | it gets its share. Whoever has that is first told to let go, and says that it has |
-//! | one is unfit, or has a wrong clock | they go to the others in the same way, unless no ruler is fit |
+//! | one is unfit, or has a wrong clock | they go to the others in the same way, unless no ruler is fit: see [`Requirement`] |
 //!
 //! A ruler is told what it owns before its lease is renewed, and a unit that changes hands is **withheld** meanwhile: nobody is
 //! told that he owns it. So at no moment two rulers with fresh leases own a unit.
@@ -59,11 +59,25 @@ pub(super) struct Leases {
     begun: Instant,
     /// How long rulers may take to find this node.
     return_time: Duration,
+    /// When the wait for a fit ruler ends. `None` once it has ended.
+    fit_deadline: Option<Instant>,
     rulers: BTreeMap<Arc<str>, Ruler>,
     /// Units that their owners are to let go, with the terms of these.
     withheld: Units,
     /// The number of the last list of units that was made. Never given twice.
     last_list: u64,
+}
+
+/// What a ruler needs to get units.
+#[derive(Debug, Clone, Copy)]
+enum Requirement {
+    /// It must be fit. This applies while any ruler is fit.
+    Fit,
+    /// Its clock must not be wrong, because a fit ruler may still return. After an election or a stall of this node, any
+    /// ruler can return first, and an evaluation at a wrong time would resolve alerts.
+    Clock,
+    /// Any ruler that is not leaving qualifies: pages from an unfit ruler are better than none.
+    Nothing,
 }
 
 /// A ruler by its last word.
@@ -78,7 +92,7 @@ impl Leases {
     /// Nobody is known yet. The numbers of lists go on after `last_list`.
     pub(super) fn new(now: Instant, return_time: Duration, last_list: u64) -> Self {
         let (rulers, withheld) = (BTreeMap::new(), BTreeMap::new());
-        Self { begun: now, return_time, rulers, withheld, last_list }
+        Self { begun: now, return_time, fit_deadline: None, rulers, withheld, last_list }
     }
 
     /// A ruler was there at `heard`. Tells whether the plan may be another one now.
@@ -113,9 +127,15 @@ impl Leases {
         Ok(true)
     }
 
-    /// Forgets those whose leases have ended.
+    /// Forgets the rulers whose leases have ended, and restarts or ends the wait for a fit one.
     fn expire(&mut self, now: Instant) {
+        let was_any_fit = self.is_any_fit();
         self.rulers.retain(|_, ruler| now.saturating_duration_since(ruler.heard) < LEASE_TIME);
+        // The wait runs only while this node hears rulers and none is fit. If it hears none, it may be cut off itself.
+        if was_any_fit || self.rulers.is_empty() {
+            self.fit_deadline = Some(now + self.return_time);
+        }
+        self.fit_deadline = self.fit_deadline.filter(|deadline| now < *deadline);
     }
 
     /// What a ruler is to work on, if that has changed since the list of this number.
@@ -165,10 +185,10 @@ impl Leases {
         assignments.into_iter().map(|(assignment, _)| assignment).collect()
     }
 
-    /// Those that share the units: whoever is there, and whoever may come back to what he owns. Nobody while none is there.
+    /// The rulers that share the units: those that may work, and owners that may still return. Empty while no ruler may work.
     fn candidates(&self, table: &UnitTable, now: Instant) -> Rendezvous {
-        let is_any_fit = self.is_any_fit();
-        let working = self.rulers.values().filter(|ruler| ruler.may_work(is_any_fit));
+        let requirement = self.requirement();
+        let working = self.rulers.values().filter(|ruler| ruler.may_work(requirement));
         let mut names: Vec<Arc<str>> = working.map(|ruler| Arc::clone(&ruler.sign.name)).collect();
         if names.is_empty() {
             return Rendezvous::default();
@@ -180,6 +200,16 @@ impl Leases {
             names.dedup();
         }
         names.into_iter().collect()
+    }
+
+    fn requirement(&self) -> Requirement {
+        if self.is_any_fit() {
+            Requirement::Fit
+        } else if self.fit_deadline.is_some() {
+            Requirement::Clock
+        } else {
+            Requirement::Nothing
+        }
     }
 
     fn is_any_fit(&self) -> bool {
@@ -200,12 +230,12 @@ impl Leases {
                 lists.entry(&owner.ruler).or_default().insert(Arc::clone(unit), *term);
             }
         }
-        let is_any_fit = self.is_any_fit();
+        let requirement = self.requirement();
         for (name, ruler) in &mut self.rulers {
             let mut units = lists.remove(&**name).unwrap_or_default();
             // Some may still be listed for another process of that name.
             let is_own = |unit: &Arc<str>| table.owner(unit).is_some_and(|owner| ruler.is(owner));
-            units.retain(|unit, _| ruler.may_work(is_any_fit) && is_own(unit));
+            units.retain(|unit, _| ruler.may_work(requirement) && is_own(unit));
             if units != *ruler.list.units {
                 self.last_list += 1;
                 ruler.list = WorkList { number: self.last_list, units: Arc::new(units) };
@@ -235,9 +265,13 @@ impl Ruler {
         !self.sign.leaves && !self.sign.is_unfit && self.sign.clock != ClockVerdict::Wrong
     }
 
-    /// Whether it may have units. Pages by an unfit ruler are better than none.
-    fn may_work(&self, is_any_fit: bool) -> bool {
-        if is_any_fit { self.is_fit() } else { !self.sign.leaves }
+    /// Whether the ruler may have units.
+    fn may_work(&self, requirement: Requirement) -> bool {
+        match requirement {
+            Requirement::Fit => self.is_fit(),
+            Requirement::Clock => !self.sign.leaves && self.sign.clock != ClockVerdict::Wrong,
+            Requirement::Nothing => !self.sign.leaves,
+        }
     }
 
     /// Whether it has not said yet that it goes by a list without the unit.

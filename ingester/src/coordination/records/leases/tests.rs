@@ -212,19 +212,24 @@ impl World {
         self.rulers.iter().filter(is_fresh).flat_map(|ruler| ruler.units.keys()).collect()
     }
 
-    /// Everybody speaks to each other, for ten seconds.
+    /// Each ruler renews its lease, the leader assigns units, and half a second passes.
+    fn exchange(&mut self) {
+        (0..self.rulers.len()).for_each(|ruler| self.send(ruler));
+        for _ in 0..self.requests.len() {
+            self.hear();
+        }
+        for _ in 0..self.replies.len() {
+            self.deliver();
+        }
+        self.take(&Step::Plan);
+        self.take(&Step::Commit);
+        self.now += Duration::from_millis(500);
+    }
+
+    /// Runs without faults for ten seconds.
     fn calm_down(&mut self) {
         for _ in 0..20 {
-            (0..self.rulers.len()).for_each(|ruler| self.send(ruler));
-            for _ in 0..self.requests.len() {
-                self.hear();
-            }
-            for _ in 0..self.replies.len() {
-                self.deliver();
-            }
-            self.take(&Step::Plan);
-            self.take(&Step::Commit);
-            self.now += Duration::from_millis(500);
+            self.exchange();
         }
     }
 }
@@ -315,6 +320,46 @@ fn a_ruler_that_is_sick_or_has_a_wrong_clock_has_units_only_if_no_ruler_is_fit()
     world.take(&Step::SetClock(0, ClockVerdict::Right));
     world.calm_down();
     assert_eq!(shares(&world), [UNITS, 0]);
+}
+
+#[test]
+fn a_ruler_with_a_wrong_clock_that_returns_first_has_no_units_for_three_seconds() {
+    let election = vec![Step::Elect(true)];
+    let stall = vec![Step::Wait(5_000)];
+    let silence = vec![Step::Wait(3_000), Step::Plan, Step::Commit, Step::Wait(4_000), Step::Plan];
+    let both = vec![Step::Elect(true), Step::Send(0), Step::Hear, Step::Deliver, Step::Wait(5_000)];
+    for interruption in [election, stall, silence, both] {
+        let mut world = World::new(2);
+        world.calm_down();
+        world.take(&Step::SetClock(0, ClockVerdict::Wrong));
+        for step in &interruption {
+            world.take(step);
+        }
+        // The fit ruler never returns.
+        world.rulers.truncate(1);
+        let deadline = world.now + LEASE_TIME;
+        while world.now < deadline {
+            world.exchange();
+            assert_eq!(shares(&world), [0], "after {interruption:?}");
+        }
+        world.exchange();
+        world.exchange();
+        assert_eq!(shares(&world), [UNITS], "after {interruption:?}");
+    }
+}
+
+#[test]
+fn rulers_that_all_become_sick_keep_their_units_across_an_election() {
+    let mut world = World::new(2);
+    world.calm_down();
+    let balanced = shares(&world);
+    for ruler in &mut world.rulers {
+        ruler.is_unfit = true;
+    }
+    world.calm_down();
+    world.elect();
+    world.exchange();
+    assert_eq!(shares(&world), balanced);
 }
 
 #[test]
