@@ -59,7 +59,7 @@ pub(super) struct Leases {
     begun: Instant,
     /// How long rulers may take to find this node.
     return_time: Duration,
-    /// When the wait for a fit ruler ends. `None` once it has ended.
+    /// The end of the wait for a fit ruler, or `None` after it.
     fit_deadline: Option<Instant>,
     rulers: BTreeMap<Arc<str>, Ruler>,
     /// Units that their owners are to let go, with the terms of these.
@@ -68,13 +68,13 @@ pub(super) struct Leases {
     last_list: u64,
 }
 
-/// What a ruler needs to get units.
+/// The condition that a ruler must meet to get units.
 #[derive(Debug, Clone, Copy)]
 enum Requirement {
-    /// It must be fit. This applies while any ruler is fit.
+    /// The ruler must be fit. This condition applies while any ruler is fit.
     Fit,
-    /// Its clock must not be wrong, because a fit ruler may still return. After an election or a stall of this node, any
-    /// ruler can return first, and an evaluation at a wrong time would resolve alerts.
+    /// The ruler's clock must not be wrong, because a fit ruler may still return. After an election or a stall of this
+    /// node, any ruler can return first, and an evaluation at a wrong time would resolve alerts.
     Clock,
     /// Any ruler that is not leaving qualifies: pages from an unfit ruler are better than none.
     Nothing,
